@@ -9,6 +9,7 @@ use crate::faults::ambush::Cue;
 use crate::faults::kinds::{DiskFull, StallDisk};
 use crate::faults::{Fault, Planned, Target};
 use crate::history::Redundancy;
+use crate::oracles::elections::deposed_max;
 use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
 
 const MS: u64 = 1_000_000;
@@ -254,6 +255,10 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
     }
     if scenario.plans(|it| matches!(it, Fault::Ambush(it) if matches!(it.cue, Cue::Sync(_)))) {
         // A start needs dozens of syncs, and the node must do some work between its many crashes.
+        profile.disk.sync_ns = profile.disk.sync_ns.min(MS);
+    }
+    if deposed_max(scenario).is_some() {
+        // A rare slow sync would make the planned stall longer.
         profile.disk.sync_ns = profile.disk.sync_ns.min(MS);
     }
     // One stalled disk stalls all partitions that it has a replica of.

@@ -13,6 +13,7 @@ use crate::faults;
 use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
+use crate::oracles::elections::deposed_max;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
 use crate::panics::{self, Uncaught};
 use crate::recording::{Recorder, Recording};
@@ -190,6 +191,7 @@ pub(crate) fn judge_failure(failure: &Failure, history: &History) {
 fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Site, Failure> {
     let cluster = &scenario.cluster;
     history.lock().redundancy = redundancy(scenario);
+    history.lock().elections.deposed_max = deposed_max(scenario);
     let mut servers = Vec::new();
     for index in 0..cluster.nodes.len() {
         let server = Server::add(world, broker_config(scenario, index), history);

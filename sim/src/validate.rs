@@ -34,6 +34,7 @@ fn range_of(key: &str) -> Option<RangeInclusive<i64>> {
         "writers" => 0..=64,
         "partitions" | "in_flight" | "in_flight_max" => 1..=10_000,
         "factor" | "keys" | "poll_records_max" => 1..=1_000_000,
+        "bytes_per_second" => 1..=1_000_000_000,
         "value_bytes_max" => 1..=1_000_000,
         "segment_bytes_max" | "queued_bytes_max" => 100..=1 << 30,
         "journal_bytes" | "journal_bytes_max" => 0..=1 << 30,

@@ -49,8 +49,14 @@ impl Stalls {
             .brokers()
             .filter(|it| it.is_active() && !self.0.contains_key(&it.id))
             .count();
+        // Fenced brokers count, because a new controller does not know whether they hang.
+        let unsound = image
+            .brokers()
+            .filter(|it| !it.in_controlled_shutdown)
+            .count()
+            - sound;
         // A broker that is still sound after a session has other storage.
-        self.0.len() <= sound.max(1)
+        unsound <= sound.max(1)
             || (sound > 0 && !is_recent(first_at))
             || mutant!("OWN-hung-disk/all")
     }

@@ -39,3 +39,24 @@ fn the_second_is_fenced_after_a_session_if_the_third_stays_sound() {
     assert_eq!(active_after(host, 9, &[1, 2]), [2, 3]);
     assert_eq!(active_after(host, 1, &[1, 2]), [3]);
 }
+
+#[test]
+fn a_new_controller_fences_no_further_one_if_all_hang() {
+    let host = &mut Host::empty(&[]);
+    (1..=3).for_each(|id| host.start(id));
+    for _ in 0..3 {
+        assert_eq!(active_after(host, 20, &[1, 2, 3]), [2, 3]);
+        host.restart(&std::collections::BTreeMap::new());
+    }
+}
+
+#[test]
+fn a_broker_that_was_shut_down_delays_no_fencing() {
+    let host = &mut Host::empty(&[]);
+    (1..=3).for_each(|id| host.start(id));
+    host.call(BrokerHeartbeatRequest {
+        want_shut_down: true,
+        ..host.heartbeat_of(1)
+    });
+    assert_eq!(active_after(host, 1, &[2]), [3]);
+}

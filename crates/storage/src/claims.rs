@@ -163,11 +163,11 @@ impl Unsynced {
     /// The claim for a sync between two marks of this segment. If there are too many digests, it
     /// has the newest.
     #[must_use]
-    pub fn claim(&self, number: u64, confirmed: Mark, intended: Mark) -> Claim {
+    pub fn claim(&self, number: u64, confirmed: Mark, intended: Mark, digests_max: usize) -> Claim {
         let end = intended.position;
         let len = end.saturating_sub(self.from) as usize;
         let len = len.div_ceil(SECTOR).min(self.digests.len());
-        let skipped = len.saturating_sub(DIGESTS_MAX);
+        let skipped = len.saturating_sub(digests_max.min(DIGESTS_MAX));
         let digests_from = match len {
             0 => end / SECTOR as u32 * SECTOR as u32,
             _ => self.from + (skipped * SECTOR) as u32,
@@ -211,7 +211,7 @@ impl Claim {
 
     /// Recovery would take zeros in the records without a digest for a torn write.
     pub(crate) fn lacks_digests(&self) -> bool {
-        self.digests.len() == DIGESTS_MAX
+        self.confirmed != self.intended
             && self.digests_from > self.confirmed.position
             && !mutant!("STO-01/huge")
     }
@@ -545,7 +545,7 @@ mod tests {
         for (start, end) in [(1100, 1200), (1200, 1700), (1700, 2048), (2048, 2100)] {
             unsynced.note(0, start, end, &blocks(end as usize));
         }
-        let claim = unsynced.claim(1, mark(1, 1100), mark(9, 2100));
+        let claim = unsynced.claim(1, mark(1, 1100), mark(9, 2100), DIGESTS_MAX);
         assert_eq!((claim.digests_from, claim.digests.len()), (1024, 3));
         let left = |end: usize| {
             let position = end / SECTOR * SECTOR;

@@ -66,6 +66,8 @@ pub struct LogConfig {
     /// With `Direct`: a log uses buffered I/O until its writes have this size on average (see
     /// `write_sizes`). It is also the unit of the limits in `late_readers`.
     pub direct_bytes_min: usize,
+    /// A sync of more sectors takes two round trips. The simulator lowers it, because its syncs are small.
+    pub claim_digests_max: usize,
     /// Whether to allocate disk space for a segment in advance.
     pub preallocate: bool,
     /// The memory for recently written chunks, from which readers are served.
@@ -88,6 +90,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             mode: OpenMode::Direct,
             direct_bytes_min: 32 << 10,
+            claim_digests_max: crate::claims::DIGESTS_MAX,
             preallocate: true,
             tail_cache_bytes: 4 << 20,
             pending_bytes_max: 64 << 20,

@@ -646,7 +646,12 @@ impl<D: Disk> Syncing<D> {
         if let Some(claim) = &self.claim {
             let is_metadata = self.dir.identity().is_metadata() && !types::mutant!("OWN-6637e");
             if is_metadata || claim.lacks_digests() {
-                return self.sync_before_claim().await;
+                let kind = if is_metadata {
+                    SyncKind::Urgent
+                } else {
+                    SyncKind::Data
+                };
+                return self.sync_before_claim(kind).await;
             }
             let claims = self.write_claim().await?;
             let data = self.data.clone().expect("a claim is about a file");
@@ -663,9 +668,9 @@ impl<D: Disk> Syncing<D> {
     /// Takes a second round trip, and leaves recovery no doubt: what a claim names was durable, and
     /// everything else was not acknowledged. A node cannot start with a doubt about its metadata,
     /// and a claim that lacks digests could not resolve one.
-    async fn sync_before_claim(&mut self) -> Result<(), Failure> {
+    async fn sync_before_claim(&mut self, kind: SyncKind) -> Result<(), Failure> {
         let data = self.data.clone().expect("a claim is about a file");
-        let synced = data.sync(SyncKind::Urgent).await;
+        let synced = data.sync(kind).await;
         synced.map_err(sync("syncing batches"))?;
         if self.dir_dirty {
             sync_dir(&self.dir).await?;
@@ -673,7 +678,7 @@ impl<D: Disk> Syncing<D> {
         if let Some(claim) = &mut self.claim {
             claim.confirmed = claim.intended;
         }
-        let synced = self.write_claim().await?.sync(SyncKind::Urgent).await;
+        let synced = self.write_claim().await?.sync(kind).await;
         synced.map_err(sync("syncing a claim"))
     }
 

@@ -113,8 +113,10 @@ impl<D: Disk> Log<D> {
         if steps.is_empty() && !needs_sync && upkeep.is_none() && !probe {
             return None;
         }
-        let claim = (needs_sync && target.mark != confirmed)
-            .then(|| self.progress.claim(confirmed, target.mark, &chunks));
+        let claim = (needs_sync && target.mark != confirmed).then(|| {
+            self.progress
+                .claim(confirmed, target.mark, &chunks, &self.config)
+        });
         sometimes!(Common: "a log writes during its upkeep" if beside_upkeep);
         self.running.start_job(alone);
         let defers = goal == Goal::Prepare && !alone && self.may_defer(target.mark);

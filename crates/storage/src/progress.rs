@@ -9,6 +9,7 @@ use bytes::Bytes;
 use types::{NextOffset, mutant};
 
 use crate::claims::{Claim, Unsynced};
+use crate::config::LogConfig;
 use crate::proof::{Waypoint, Waypoints};
 use crate::state::Mark;
 use crate::tail::{Chunk, Place};
@@ -96,7 +97,13 @@ impl Progress {
     }
 
     /// The claim for a sync up to `intended`. `chunks` are the writes that are still missing.
-    pub(crate) fn claim(&self, confirmed: Mark, intended: Mark, chunks: &[Chunk]) -> Claim {
+    pub(crate) fn claim(
+        &self,
+        confirmed: Mark,
+        intended: Mark,
+        chunks: &[Chunk],
+        config: &LogConfig,
+    ) -> Claim {
         assert_eq!(
             confirmed.segment, intended.segment,
             "closed segments need no claim"
@@ -113,7 +120,12 @@ impl Progress {
         }
         Claim {
             waypoints: self.waypoints_before(intended),
-            ..unsynced.claim(self.next_claim, confirmed, intended)
+            ..unsynced.claim(
+                self.next_claim,
+                confirmed,
+                intended,
+                config.claim_digests_max,
+            )
         }
     }
 

@@ -79,7 +79,8 @@ impl<D: Disk> Log<D> {
                     dir: self.dir.clone(),
                     data,
                     claims_file: self.write_files.claims().cloned(),
-                    claim: (written != durable).then(|| self.progress.claim(durable, written, &[])),
+                    claim: (written != durable)
+                        .then(|| self.progress.claim(durable, written, &[], &self.config)),
                     dir_dirty: is_dir_changed,
                 },
             )),
@@ -146,7 +147,7 @@ impl<D: Disk> Log<D> {
         // The log can settle before its entry is durable, so the claim does not confirm `to`.
         let claim = match mutant!("JRN-claim") {
             true => Claim::confirming(self.progress.last_claim() + 1, to, Vec::new()),
-            false => self.progress.claim(from, to, &[]),
+            false => self.progress.claim(from, to, &[], &self.config),
         };
         let (dir, number) = (self.dir.clone(), claim.number);
         let claims_file = Some(claims.clone());

@@ -17,6 +17,7 @@ pub use self::readers::{Answer, Asked, Audit, Got, stamps_of};
 use crate::damage::{Damage, Hidden, Marks};
 use crate::oracles::admin::Topics;
 use crate::oracles::catalog::Catalog;
+use crate::oracles::elections::Elections;
 use crate::oracles::group::Groups;
 use crate::oracles::ledger::{Ledger, Promise};
 use crate::oracles::producer::ProducerIds;
@@ -53,6 +54,8 @@ pub struct Inner {
     pub registers: BTreeMap<TopicPartition, Register>,
     /// How many copies the cluster keeps.
     pub redundancy: Redundancy,
+    /// Leaders that were replaced.
+    pub elections: Elections,
     /// What consumers have read.
     pub reads: Reads,
     /// Classic groups.

@@ -579,6 +579,9 @@ impl History {
             inner.check_unclean_elections(&before);
             inner.check_candidates(&before);
             inner.judge_decisions(&before);
+            if !inner.draining {
+                (inner.elections).decided(&before, &inner.catalog.image, &mut inner.judge);
+            }
         }
     }
 

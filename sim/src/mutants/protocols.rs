@@ -138,7 +138,7 @@ pub(super) const BUGS: &[Mutant] = &[
         "a replaced controller confirms a change that changes nothing in its old metadata"),
     bug("REP-unreachable", "controller", &["V5"], "broker",
         "a leader that no follower reaches takes them all out of the ISR, and stays"),
-    bug("REP-unreachable/b", "broker", &["V5"], "broker",
+    bug("REP-unreachable/b", "broker", &["V23"], "broker",
         "followers replace a leader while they take a long answer from it"),
     bug("REP-silent", "broker", &["V5"], "broker",
         "the first record of a quiet partition waits long for a follower that stopped fetching long ago"),

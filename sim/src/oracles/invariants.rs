@@ -273,6 +273,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "A broker with a good disk deletes the closed segments before the start of a log. This is judged if retention runs at least every 15 seconds."),
     invariant("V22", "followers-wait",
         "A follower that gets no records waits for them. It does not repeat its fetch without a pause."),
+    invariant("V23", "no-needless-election",
+        "Slow links between all brokers replace no leader. A stall of all disks replaces at most one of three. This is judged if nothing else fails."),
     invariant(NO_PANIC, "no-panic",
         "No process ends by a panic, and nothing outside the simulation has an influence on it."),
 ];

@@ -24,6 +24,7 @@
 pub mod access;
 pub mod admin;
 pub mod catalog;
+pub mod elections;
 pub mod expiry;
 pub mod files;
 pub mod group;

@@ -316,6 +316,7 @@ mod tests {
             "lose-journal",
             "lost-names",
             "misplaced-state",
+            "slow-links",
         ]);
         assert_eq!(names, Fault::NAMES.iter().copied().collect());
     }

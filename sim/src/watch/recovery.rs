@@ -80,6 +80,10 @@ impl RecoveryFiles {
         else {
             return;
         };
+        let (confirmed, from) = (claim.confirmed, claim.digests_from);
+        history.judge("L6", confirmed == claim.intended || from <= confirmed.position, || {
+            format!("{} has no digests from {} to {from}, so damage there could pass for a torn write", path.display(), confirmed.position)
+        });
         let synced = self.synced.get(&(node, log.topic_partition()));
         let end = match synced {
             // A node cannot start with a doubt about its metadata, so that log announces nothing.

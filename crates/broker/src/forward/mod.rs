@@ -57,6 +57,8 @@ pub(crate) enum Route<Response> {
     Write,
 }
 
+type LeaderOf = fn(&Status) -> &Option<Leader>;
+
 #[derive(Clone)]
 pub(crate) struct ControllerHandle<E: Env> {
     pub quorum: QuorumHandle,
@@ -103,21 +105,36 @@ impl<E: Env> ControllerHandle<E> {
         sender: &Identity,
         request: R,
     ) -> Result<R::Response, ErrorCode> {
-        self.ask_while(sender, request, || true).await
+        self.search(sender, request, |it| &it.leader, || true).await
     }
 
-    /// The same for a request that can become untrue while this node looks for a controller.
-    pub async fn ask_while<R: ToController>(
+    /// The same for a request that is true only while the disk `hangs`. Such a node cannot fetch metadata,
+    /// and so forgets the leader.
+    pub async fn ask_while_hung<R: ToController>(
+        &self,
+        request: R,
+        hangs: impl Fn() -> bool,
+    ) -> Result<R::Response, ErrorCode> {
+        let leader_of: LeaderOf = match mutant!("OWN-hung-disk/deaf") {
+            true => |it| &it.leader,
+            false => |it| &it.last_leader,
+        };
+        self.search(&Identity::NOBODY, request, leader_of, hangs)
+            .await
+    }
+
+    async fn search<R: ToController>(
         &self,
         sender: &Identity,
         request: R,
+        leader_of: LeaderOf,
         is_true: impl Fn() -> bool,
     ) -> Result<R::Response, ErrorCode> {
         let env = &self.peers.env;
         let deadline = env.clock().mono().after_ms(SEARCH_MS);
         let (mut status, mut retry_ms) = (self.quorum.status.clone(), RETRY_MS_MIN);
         while env.clock().mono() < deadline && is_true() {
-            let leader = status.borrow_and_update().leader.clone();
+            let leader = leader_of(&status.borrow_and_update()).clone();
             let result = match leader {
                 Some(leader) if leader.id == self.me => {
                     request

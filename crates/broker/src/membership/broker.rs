@@ -15,7 +15,6 @@ use types::{ErrorCode, Mono, Uuid, mutant, sometimes};
 
 use super::clean_stop;
 use crate::context::Context;
-use crate::guard::Identity;
 use crate::log_dirs::hangs::must_make_way;
 use crate::quorum::QuorumError;
 use crate::wait::{pause, within};
@@ -198,11 +197,11 @@ impl<E: Env> Lifecycle<E> {
                 ottla_silent_leaders: replication.unanswered.silent_leaders(asked_at, &image),
                 ..Default::default()
             };
-            let is_true =
-                || !makes_way || must_make_way(&self.context) || mutant!("OWN-hung-disk/late");
-            let response = controller
-                .ask_while(&Identity::NOBODY, request, is_true)
-                .await;
+            let hangs = || must_make_way(&self.context) || mutant!("OWN-hung-disk/late");
+            let response = match makes_way {
+                true => controller.ask_while_hung(request, hangs).await,
+                false => controller.ask(request).await,
+            };
             // Clients leave after the fencing, so that they find new leaders. They return when the metadata are current.
             let hangs = must_make_way(&self.context);
             let may_be_fenced = response.as_ref().map_or(makes_way, |it| it.is_fenced);

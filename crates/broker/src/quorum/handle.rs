@@ -20,6 +20,8 @@ use crate::peers::Address;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Status {
     pub leader: Option<Leader>,
+    /// The same, but it stays when this node loses contact.
+    pub last_leader: Option<Leader>,
     /// Whether this node is the active controller.
     pub is_active: bool,
     pub voters: VoterSet,

@@ -351,9 +351,11 @@ impl<E: Env> QuorumTask<E> {
             );
         }
         let voters = voters.clone();
+        let last_leader = leader.clone().or_else(|| old.last_leader.clone());
         drop(old);
         self.mailbox.status.send_replace(Status {
             leader,
+            last_leader,
             is_active,
             voters,
         });

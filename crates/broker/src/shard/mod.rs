@@ -364,7 +364,7 @@ impl<E: Env> Shard<E> {
                 Slot::Open(hosted) => {
                     hosted.partition.check_followers(work, lag_ms_max);
                     hosted.partition.review_condition(work);
-                    if hosted.partition.hangs(work) {
+                    if hosted.partition.hangs(work) && work.may_report_hangs() {
                         hosted.partition.leave_isr_for_disk(work);
                     }
                     if hosted.partition.is_cut_off(work) {

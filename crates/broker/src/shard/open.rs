@@ -259,6 +259,9 @@ fn buggify(env: &impl Env, mut settings: LogConfig) -> LogConfig {
     if env.buggify("log changes between buffered and direct I/O") {
         settings.direct_bytes_min = 400;
     }
+    if env.buggify("claim has room for few digests") {
+        settings.claim_digests_max = 2;
+    }
     if env.buggify("log indexes every batch") {
         settings.index_interval_bytes = 0;
     }

@@ -172,3 +172,27 @@ pub fn a_stall_of_all_disks_moves_the_leaders_of_one_broker_at_most() {
         assert!(after.iter().all(|it| it.isr_nodes.len() == 3));
     }
 }
+
+#[test]
+pub fn a_stall_of_all_directories_moves_the_leaders_of_one_broker_at_most() {
+    let mut cluster = Cluster::with_dirs(&[], &["/more"]);
+    // Each broker leads one partition in each directory.
+    let leaders = [1, 1, 2, 2, 3, 3].into_iter().enumerate();
+    let topics = Vec::from_iter(leaders.map(|(index, id)| {
+        let replicas = [id, id % 3 + 1, (id + 1) % 3 + 1];
+        (cluster.create(&format!("t-{index}"), &replicas), id)
+    }));
+    for machine in &cluster.nodes[1..] {
+        cluster.world.stall_disk(*machine, 25_000_000_000);
+    }
+    for (topic, leader) in &topics {
+        let mut request = produce(topic, 1);
+        request.timeout_ms = 1;
+        cluster.ask(*leader, request, 12);
+    }
+    cluster.wait(30_000);
+    let moved = topics
+        .iter()
+        .filter(|(topic, id)| cluster.leader_and_isr(topic).0 != *id);
+    assert_eq!(moved.count(), 2);
+}

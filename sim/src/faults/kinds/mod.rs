@@ -42,6 +42,7 @@ mod replace_disk;
 mod rolling_restart;
 mod slow_boot;
 mod slow_disk;
+mod slow_links;
 mod stale_reads;
 mod stall_disk;
 mod wall_jump;
@@ -92,6 +93,7 @@ pub use self::replace_disk::ReplaceDisk;
 pub use self::rolling_restart::RollingRestart;
 pub use self::slow_boot::SlowBoot;
 pub use self::slow_disk::SlowDisk;
+pub use self::slow_links::SlowLinks;
 pub use self::stale_reads::StaleReads;
 pub use self::stall_disk::StallDisk;
 pub use self::wall_jump::WallJump;
@@ -138,6 +140,7 @@ faults! {
     EmptyDisk(EmptyDisk),
     Isolate(Isolate),
     CutLink(CutLink),
+    SlowLinks(SlowLinks),
     Flap(Flap),
     MuteUntilReplaced,
     HoldBack(HoldBack),

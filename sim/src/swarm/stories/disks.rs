@@ -4,7 +4,7 @@ use storage::names;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
-use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles};
+use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles, steady_producer};
 use crate::cluster::has_full_disk;
 use crate::faults::ambush::{Cue, FileKind};
 use crate::faults::kinds::{
@@ -296,21 +296,6 @@ fn overflow_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         let after = [AfterSync::Dropped, AfterSync::Kept][rng.index(2)];
         let (at_ms, cue) = (rng.below(2_500), (Cue::Sync(FileKind::Segment), 1));
         (scenario.faults).push(ambush(at_ms, cue, 0, FailSync { after }.into()));
-    }
-}
-
-/// A producer whose records are sent one by one.
-fn steady_producer(records: u32, value_bytes_max: u64, pause_ms_max: u64) -> Producer {
-    Producer {
-        topic: 0,
-        sending: Sending::Idempotent,
-        codec: 0,
-        keyed: true,
-        records,
-        value_bytes_max,
-        pause_ms_max,
-        linger_ms: 0,
-        in_flight: 5,
     }
 }
 

@@ -7,6 +7,7 @@ mod coordinators;
 mod disks;
 mod logs;
 mod replication;
+mod shared_faults;
 mod steps;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
@@ -43,6 +44,7 @@ fn all() -> impl Iterator<Item = &'static Story> {
         disks::STORIES,
         coordinators::STORIES,
         logs::STORIES,
+        shared_faults::STORIES,
     ];
     lists.into_iter().flatten()
 }

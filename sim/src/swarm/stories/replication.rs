@@ -7,7 +7,8 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
 use super::steps::{
-    ambush, calm_down, is_plain, isolate, node, operate, plan, set, set_replicas, set_roles, stop,
+    ambush, calm_down, has_spare_brokers, is_plain, isolate, node, operate, plan, set,
+    set_replicas, set_roles, stop, write_one_partition,
 };
 use crate::cluster::{BROKEN_MS, HANG_FROM_MS, HANG_MS};
 use crate::faults::ambush::{Ambush, Cue, Victim};
@@ -241,12 +242,6 @@ fn hang_one_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         leader,
         StallDisk { ms: HANG_MS }.into(),
     );
-}
-
-fn has_spare_brokers(scenario: &Scenario) -> bool {
-    is_plain(scenario)
-        && scenario.cluster.founders().len() == 1
-        && scenario.cluster.nodes[1].role == Role::Broker
 }
 
 /// The other two brokers reach each other and the controller, so all partitions must take records.
@@ -629,24 +624,6 @@ fn pair_of_brokers(rng: &mut ChaCha8Rng, scenario: &mut Scenario, min_isr: u64) 
     let (fragile, other) = [(1, 3), (2, 2)][rng.index(2)];
     (scenario.cluster.fragile, scenario.cluster.second_log_dir) = (fragile, false);
     node(other)
-}
-
-/// The only load is one producer that writes to one partition with syncs, until the faults end.
-fn write_one_partition(scenario: &mut Scenario, storm_ms: u64, pause_ms_max: u64) {
-    scenario.storm_ms = storm_ms;
-    scenario.consumers.clear();
-    scenario.groups.clear();
-    scenario.teams.clear();
-    scenario.tables.clear();
-    scenario.hostiles.clear();
-    scenario.topics.truncate(1);
-    scenario.producers.truncate(1);
-    let (topic, producer) = (&mut scenario.topics[0], &mut scenario.producers[0]);
-    (topic.partitions, topic.synced) = (1, true);
-    topic.configs.remove("retention.bytes");
-    (producer.topic, producer.records) = (0, 1_000);
-    producer.pause_ms_max = pause_ms_max;
-    producer.value_bytes_max = producer.value_bytes_max.min(300);
 }
 
 /// Makes so many producers of the only one. They send their batches again and again.

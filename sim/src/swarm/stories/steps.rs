@@ -3,7 +3,7 @@
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{CleanRestart, Isolate};
 use crate::faults::{Direction, Fault, Planned, Target};
-use crate::scenario::{Ending, Operation, Operator, Role, Scenario};
+use crate::scenario::{Ending, Operation, Operator, Producer, Role, Scenario, Sending};
 use crate::swarm::text;
 
 /// Whether the scenario has only plain producers and consumers, and disks that keep their data.
@@ -90,4 +90,43 @@ pub(super) fn isolate(ms: u64) -> Fault {
         from_clients: false,
     }
     .into()
+}
+
+/// A producer whose records are sent one by one.
+pub(super) fn steady_producer(records: u32, value_bytes_max: u64, pause_ms_max: u64) -> Producer {
+    Producer {
+        topic: 0,
+        sending: Sending::Idempotent,
+        codec: 0,
+        keyed: true,
+        records,
+        value_bytes_max,
+        pause_ms_max,
+        linger_ms: 0,
+        in_flight: 5,
+    }
+}
+
+pub(super) fn has_spare_brokers(scenario: &Scenario) -> bool {
+    is_plain(scenario)
+        && scenario.cluster.founders().len() == 1
+        && scenario.cluster.nodes[1].role == Role::Broker
+}
+
+/// The only load is one producer that writes to one partition with syncs, until the faults end.
+pub(super) fn write_one_partition(scenario: &mut Scenario, storm_ms: u64, pause_ms_max: u64) {
+    scenario.storm_ms = storm_ms;
+    scenario.consumers.clear();
+    scenario.groups.clear();
+    scenario.teams.clear();
+    scenario.tables.clear();
+    scenario.hostiles.clear();
+    scenario.topics.truncate(1);
+    scenario.producers.truncate(1);
+    let (topic, producer) = (&mut scenario.topics[0], &mut scenario.producers[0]);
+    (topic.partitions, topic.synced) = (1, true);
+    topic.configs.remove("retention.bytes");
+    (producer.topic, producer.records) = (0, 1_000);
+    producer.pause_ms_max = pause_ms_max;
+    producer.value_bytes_max = producer.value_bytes_max.min(300);
 }

@@ -129,6 +129,8 @@ pub(crate) struct NetworkState {
     next_listener: u64,
     /// The base delay from one node to another.
     delays: BTreeMap<(u32, u32), u64>,
+    /// How long a byte takes from one node to another, where the bandwidth is limited.
+    pub(crate) byte_ns: BTreeMap<(u32, u32), u64>,
     /// Interrupted directions between nodes, and the connections that wait for each.
     cut: BTreeMap<(u32, u32), BTreeSet<(ConnectionKey, u8)>>,
     /// Counts the faults that happened.
@@ -145,6 +147,7 @@ impl NetworkState {
             listeners: BTreeMap::new(),
             next_listener: 0,
             delays: BTreeMap::new(),
+            byte_ns: BTreeMap::new(),
             cut: BTreeMap::new(),
             strikes: Strikes::default(),
         }
@@ -193,6 +196,7 @@ impl NetworkState {
         self.profile.heal();
         self.profile.delay_ns = NetworkProfile::calm().delay_ns;
         self.delays.clear();
+        self.byte_ns.clear();
         let links = self.slots.iter_mut().filter_map(|slot| slot.link.as_mut());
         for pipe in links.flat_map(|link| &mut link.pipes) {
             pipe.fate = pipe::Fate::Fine;

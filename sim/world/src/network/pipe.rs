@@ -95,6 +95,16 @@ impl Pipe {
         self.under_way.push_back((moment, data));
     }
 
+    /// Sends bytes in small pieces, from `moment` on. Returns when the last one arrives.
+    pub(crate) fn push_slowly(&mut self, mut moment: u64, mut data: Bytes, byte_ns: u64) -> u64 {
+        while !data.is_empty() {
+            let piece = data.split_to(data.len().min(500));
+            moment += piece.len() as u64 * byte_ns;
+            self.push(moment, piece);
+        }
+        moment
+    }
+
     /// Delivers everything that is due. Returns the number of bytes.
     pub(crate) fn arrive(&mut self, now: u64) -> usize {
         let mut bytes = 0;

@@ -71,6 +71,7 @@ impl Core {
             self.network.strikes.hit("net-glued");
         }
         let whole = data.len();
+        let byte_ns = self.network.byte_ns.get(&(from, to)).copied();
         let mut moment = if sticks {
             last
         } else {
@@ -93,7 +94,11 @@ impl Core {
             if !piece.is_empty()
                 && let Some(link) = self.network.link(connection)
             {
-                link.pipes[end as usize].push(moment, piece);
+                let pipe = &mut link.pipes[end as usize];
+                match byte_ns {
+                    Some(byte_ns) => moment = pipe.push_slowly(moment, piece, byte_ns),
+                    None => pipe.push(moment, piece),
+                }
             }
         }
         self.plan_arrival(connection, end);

@@ -60,6 +60,12 @@ impl World {
         );
     }
 
+    /// Limits each connection from one node to another, until the world heals.
+    pub fn limit_link(&mut self, from: NodeId, to: NodeId, bytes_per_second: u64) {
+        let byte_ns = crate::network::SECOND / bytes_per_second.max(1);
+        self.core().network.byte_ns.insert((from.0, to.0), byte_ns);
+    }
+
     /// Ends an interruption.
     pub fn free_link(&mut self, from: NodeId, to: NodeId) {
         let mut core = self.core();
