@@ -100,7 +100,10 @@ pub(crate) async fn missing_topics<E: Env>(
 fn room<E: Env>(context: &Context<E>, image: &Image, wanted: usize) -> usize {
     let each = usize::try_from(image.broker_config().num_partitions).unwrap_or(1);
     let at_once = (RECORDS_MAX / (1 + each)).max(1);
-    let limit = context.config.limits.auto_create_partitions_max;
+    let per_broker = usize::try_from(image.broker_config().auto_create_max_partitions_per_broker);
+    let limit = per_broker
+        .unwrap_or(0)
+        .saturating_mul(image.brokers().count());
     let partitions = image.partition_count();
     let room = limit.saturating_sub(partitions) / each.max(1);
     if wanted > room && context.rejections.count(Reason::AutoCreate) {
@@ -109,8 +112,8 @@ fn room<E: Env>(context: &Context<E>, image: &Image, wanted: usize) -> usize {
             topics = wanted,
             partitions,
             limit,
-            "topics are not made on first use: there are too many partitions already; topics can \
-             still be created by request"
+            "topics are not made on first use, because the cluster has too many partitions: create them \
+             by request, or raise ottla.auto.create.max.partitions.per.broker"
         );
     }
     at_once.min(room)

@@ -77,9 +77,6 @@ pub struct Limits {
     pub read_ahead_piece_bytes: u32,
     /// Fetch sessions at one time (`max.incremental.fetch.session.cache.slots`).
     pub fetch_sessions_max: usize,
-    /// Partitions in the cluster from which on no topic is made on first use. Topics that are asked for by
-    /// CreateTopics are made all the same.
-    pub auto_create_partitions_max: usize,
     /// Bytes a batch may unpack to (`max.decompressed.message.bytes`).
     pub decompressed_bytes_max: usize,
     /// Disk space that is kept back and given up when the disk is full: then produce is refused and everything
@@ -95,6 +92,13 @@ pub struct Limits {
 }
 
 impl Limits {
+    pub(crate) fn connections_max_of(&self, client: IpAddr) -> usize {
+        let own = self
+            .connections_per_ip_overrides
+            .get(&client.to_canonical());
+        own.copied().unwrap_or(self.connections_per_ip_max)
+    }
+
     /// A connection with a full queue of requests is not read. Only an answer shows that its client has gone.
     pub(crate) fn fetch_wait_ms(&self, asked: i32) -> i64 {
         i64::from(asked).min(self.connection_idle_ms_max)
@@ -118,7 +122,6 @@ impl Default for Limits {
             fetch_bytes_max: 55 * 1024 * 1024,
             read_ahead_piece_bytes: 1024 * 1024,
             fetch_sessions_max: 1000,
-            auto_create_partitions_max: 10_000,
             decompressed_bytes_max: 128 * 1024 * 1024,
             disk_reserve_bytes: 64 * 1024 * 1024,
             journal_bytes: 128 * 1024 * 1024,

@@ -8,6 +8,7 @@
 
 mod handshakes;
 mod login;
+mod patience;
 mod quota;
 mod read;
 mod write;
@@ -25,6 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use types::Mono;
 
 pub(crate) use self::handshakes::Handshakes;
+use self::patience::Patience;
 pub(crate) use self::quota::Admission;
 use crate::answer::Reply;
 use crate::api::farewell::Farewell;
@@ -40,10 +42,6 @@ use crate::share::registry::SessionsOfConnection;
 /// How long answers may still be written after the client has stopped sending. The client may be gone, which a node
 /// notices only when it writes.
 const LAST_ANSWERS_MS: i64 = 60_000;
-/// How long a TLS handshake may take.
-const HANDSHAKE_MS: i64 = 10_000;
-/// A connection beyond the limits has only so long for the handshake, and for its login.
-const NODE_LOGIN_MS: i64 = 1_000;
 
 /// What handlers know about the client.
 pub(crate) struct Peer {
@@ -121,13 +119,13 @@ pub(crate) async fn serve<E: Env>(
     let (addr, local) = (connection.peer_addr(), connection.local_addr());
     let name = &context.config.listeners[listener].name;
     let security = context.config.security.listener(name);
-    let limit_ms = if must_be_node {
-        NODE_LOGIN_MS
-    } else {
-        HANDSHAKE_MS
+    let patience = Patience {
+        context: &context,
+        client: addr.ip(),
+        must_be_node,
     };
     let tls = security.tls.clone();
-    let accepted = Box::pin((context.handshakes).accept(&context.env, connection, tls, limit_ms));
+    let accepted = Box::pin((context.handshakes).accept(&patience, connection, tls));
     let (reader, writer, principal) = match accepted.await {
         Ok(accepted) => accepted,
         // Health checks connect and leave.
@@ -178,8 +176,7 @@ pub(crate) async fn serve<E: Env>(
     let account = Account::new(&context.memory, addr.ip());
     // Boxed, because the queue reserves room for dozens of answers, and most connections never have more than one.
     let (replies, queue) = mpsc::channel::<Box<Pending>>(context.config.limits.in_flight_max);
-    let clock = context.env.clock().clone();
-    let writing = write::write_loop::<E>(clock, writer, queue, account.clone());
+    let writing = write::write_loop(&patience, writer, queue, account.clone());
     let mut writing = pin!(writing);
     let reading = read::read_loop(
         context.clone(),
@@ -187,7 +184,7 @@ pub(crate) async fn serve<E: Env>(
         peer,
         account.clone(),
         replies,
-        must_be_node,
+        &patience,
     );
     let end = match race(writing.as_mut(), reading).await {
         Either::First(end) => end,

@@ -20,6 +20,7 @@ use crate::first_batches::FirstBatches;
 use crate::flight::FlightRecorder;
 use crate::forward::ControllerHandle;
 use crate::guard::{Guard, SaslConfig};
+use crate::listener::PerAddress;
 use crate::log_dirs::hangs::Withdrawal;
 use crate::log_dirs::moves::Moves;
 use crate::membership::departures::Departures;
@@ -60,6 +61,7 @@ pub(crate) struct Context<E: Env> {
     pub dead_letters: DeadLetterSender<E>,
     pub share_state: StateLanes<E>,
     pub connection_slots: Arc<Semaphore>,
+    pub per_address: PerAddress,
     pub credits: Credits,
     /// One permit for each search by time that may run.
     pub searches: Arc<FairSemaphore>,

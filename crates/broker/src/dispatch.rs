@@ -97,7 +97,7 @@ apis! {
     WriteTxnMarkersRequest 1..=2, 16 * MIB => write_txn_markers::handle;
     TxnOffsetCommitRequest 0..=5, 16 * MIB => txn_offset_commit::handle;
     DescribeAclsRequest 1..=3, 64 * KIB => acls::describe;
-    CreateAclsRequest 1..=3, MIB => acls::create;
+    CreateAclsRequest 1..=3, 8 * MIB => acls::create;
     DeleteAclsRequest 1..=3, MIB => acls::delete;
     DescribeConfigsRequest 1..=4, 8 * MIB => describe_configs::handle;
     AlterConfigsRequest 0..=2, 8 * MIB => alter_configs::replace;

@@ -39,6 +39,11 @@ struct Counted {
 }
 
 impl PerAddress {
+    pub fn of(&self, ip: IpAddr) -> usize {
+        let counts = self.0.lock().expect("no holder of this lock panics");
+        counts.get(&ip).copied().unwrap_or(0)
+    }
+
     fn count(&self, ip: IpAddr, max: usize) -> Option<Counted> {
         let mut counts = self.0.lock().expect("no holder of this lock panics");
         if counts.get(&ip).unwrap_or(&0) >= &max {
@@ -75,7 +80,6 @@ pub(crate) async fn accept_loop<E: Env>(
     context: Arc<Context<E>>,
     mut listener: <E::Network as Network>::Listener,
     index: usize,
-    per_address: PerAddress,
 ) {
     let limits = &context.config.limits;
     let mut failures = Failures::default();
@@ -106,14 +110,10 @@ pub(crate) async fn accept_loop<E: Env>(
                 .serves_nodes(&context.config.listeners[index])
                 && !context.is_alone()
         };
-        let own_max = limits
-            .connections_per_ip_overrides
-            .get(&peer.ip().to_canonical());
         let counted = match is_within_rates(&context, peer.ip(), is_for_nodes).await {
-            true => (per_address.count(
-                peer.ip(),
-                *own_max.unwrap_or(&limits.connections_per_ip_max),
-            ))
+            true => (context
+                .per_address
+                .count(peer.ip(), limits.connections_max_of(peer.ip())))
             .ok_or(Reason::ConnectionsPerIp),
             false => Err(Reason::ConnectionRate),
         };

@@ -66,6 +66,11 @@ impl Memory {
         (self.pool.available_permits()).saturating_sub(self.units / 2) * UNIT_BYTES
     }
 
+    /// Whether at most a quarter of the pool is in use.
+    pub fn is_mostly_free(&self) -> bool {
+        self.pool.available_permits() >= self.units - self.units / 4
+    }
+
     /// Whether a request or an answer waits for the pool.
     pub fn is_short(&self) -> bool {
         self.waiting.any()
@@ -113,6 +118,10 @@ impl Account {
 
     pub fn uses_pool(&self) -> bool {
         self.pooled.load(Ordering::Relaxed) > 0
+    }
+
+    pub fn used_pool(&self) -> Option<&Memory> {
+        self.uses_pool().then(|| &**self.memory())
     }
 
     /// Whether others wait for memory that this connection uses.

@@ -1,11 +1,12 @@
-//! Limits of what one request can write.
+//! Limits of what one request can write or read.
 
 mod common;
 
 use common::Host;
 use ottla_controller::{Record, Request, Response};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::{CreateTopicsRequest, Str};
+use protocol::describe_configs_request::DescribeConfigsResource;
+use protocol::{CreateTopicsRequest, DescribeConfigsRequest, Str};
 use state_machine::LogRecord;
 use types::ErrorCode;
 
@@ -50,4 +51,37 @@ fn a_decision_has_eight_mebibytes_at_most() {
     let bytes: usize = written.iter().map(size).sum();
     assert!(bytes <= 8 << 20, "{bytes}");
     assert_eq!(written.len(), 3 * made);
+}
+
+#[test]
+fn one_request_describes_the_settings_of_all_topics() {
+    let mut host = Host::new(&[]);
+    let topics = Vec::from_iter((0..12_000).map(|number| topic(number, &"*".into())));
+    for some in topics.chunks(3_000) {
+        host.call(CreateTopicsRequest {
+            topics: some.to_vec(),
+            ..Default::default()
+        });
+    }
+    let resources = topics.into_iter().map(|it| DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: it.name,
+        configuration_keys: None,
+    });
+    let answer = host
+        .controller
+        .image()
+        .describe_configs(&DescribeConfigsRequest {
+            resources: resources.collect(),
+            include_synonyms: true,
+            include_documentation: false,
+        });
+    assert_eq!(
+        answer
+            .results
+            .iter()
+            .filter(|it| it.error_code == 0)
+            .count(),
+        12_000
+    );
 }

@@ -33,6 +33,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.console.hosts",
     "ottla.console.mode",
     "ottla.drained",
+    "ottla.auto.create.max.partitions.per.broker",
     "ottla.durability",
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",

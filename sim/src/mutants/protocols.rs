@@ -152,6 +152,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "a move gives a whole segment to the disk at once"),
     bug("MOV-hung", "broker", &["V5"], "broker",
         "a replica stays the leader while a hung move keeps its log closed"),
+    bug("MOV-hung/b", "broker", &["V1"], "broker",
+        "batches go on waiting for a closed log that has another leader"),
     bug("MOV-offline", "storage", &["V5"], "broker",
         "a log moves into a directory that has failed"),
     bug("MOV-stale", "storage", &["R10"], "broker",
@@ -582,4 +584,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "a compressed batch without a maximum timestamp is stored as it is"),
     bug("WIR-reserve", "broker", &["V1"], "broker",
         "a listener stops while strangers hold all connections that are reserved for nodes"),
+    bug("WIR-patience", "broker", &["V1"], "broker",
+        "a node with room closes the connections of slow clients"),
+    bug("WIR-patience/b", "broker", &["V1"], "broker",
+        "a node without room keeps the connections of slow clients"),
 ];

@@ -19,8 +19,6 @@ needs!(DescribeConfigsRequest:
 const RESOURCE_BYTES: usize = 8 * 1024;
 /// A topic has about so many settings.
 const RESOURCE_KEYS: usize = 35;
-/// Most bytes that are reserved for an answer.
-const RESERVED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn handle<E: Env>(
     mut call: Call<'_, E>,
@@ -44,7 +42,8 @@ pub(crate) async fn handle<E: Env>(
         verdict.is_ok()
     });
     let bytes = request.resources.len() * RESOURCE_BYTES;
-    call.reserve_answer(bytes.min(RESERVED_BYTES_MAX)).await;
+    let bytes_max = call.context.image().described_bytes_max();
+    call.reserve_answer(bytes.min(bytes_max)).await;
     let damaged = match request.resources.iter().any(wants_damaged) {
         true => Some(findings::find_damaged(call.context).await),
         false => None,

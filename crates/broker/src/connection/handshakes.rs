@@ -12,9 +12,10 @@ use security::Principal;
 use tokio::io::AsyncReadExt;
 use types::mutant;
 
+use super::patience::Patience;
 use crate::fair_semaphore::FairSemaphore;
-use crate::wait::within;
 
+const HANDSHAKE_MS: i64 = 10_000;
 const CROWDED: &str = "too many clients connect at the same time";
 
 pub(crate) struct Handshakes {
@@ -34,12 +35,10 @@ impl Handshakes {
     /// Prepares a connection that a listener has accepted.
     pub(super) async fn accept<E: Env>(
         &self,
-        env: &E,
+        patience: &Patience<'_, E>,
         connection: <E::Network as Network>::Connection,
         tls: Option<Arc<dyn TlsAcceptor>>,
-        limit_ms: i64,
     ) -> io::Result<(Reader<E>, Writer<E>, Principal)> {
-        let client = connection.peer_addr().ip();
         let (mut reader, writer) = connection.split();
         let Some(tls) = tls else {
             return Ok((
@@ -48,15 +47,21 @@ impl Handshakes {
                 Principal::ANONYMOUS,
             ));
         };
-        let mut begin_by = Some(env.clock().mono().after_ms(limit_ms * 3 / 4));
+        let (env, limit_ms) = (&patience.context.env, patience.limit_ms(HANDSHAKE_MS));
+        let (accepted_at, mut is_first) = (env.clock().mono(), !mutant!("TLS-crowd"));
         let turn = move || {
-            let begin_by = begin_by.take().filter(|_| !mutant!("TLS-crowd"));
+            // Patience is for slow clients. One that waits here for long has probably left.
+            let since = match patience.lasts(accepted_at, None) {
+                true => env.clock().mono(),
+                false => accepted_at,
+            };
+            let (steps, wait_ms) = match std::mem::take(&mut is_first) {
+                true => (&self.first_steps, limit_ms * 3 / 4),
+                false => (&self.later_steps, limit_ms),
+            };
             async move {
-                let Some(begin_by) = begin_by else {
-                    return Ok(self.later_steps.acquire(client, 1).await);
-                };
-                let late = env.clock().sleep_until(begin_by);
-                match race(self.first_steps.acquire(client, 1), late).await {
+                let late = env.clock().sleep_until(since.after_ms(wait_ms));
+                match race(steps.acquire(patience.client, 1), late).await {
                     Either::First(turn) => Ok(turn),
                     Either::Second(()) => Err(io::Error::new(ErrorKind::TimedOut, CROWDED)),
                 }
@@ -70,7 +75,7 @@ impl Handshakes {
                 false => channel::shake_hands(env.spawner(), tls, reader, writer, turn).await,
             }
         };
-        let accepted = within(env, limit_ms, handshake).await;
+        let accepted = patience.within(HANDSHAKE_MS, None, handshake).await;
         let (stream, principal) = accepted.ok_or(ErrorKind::TimedOut)??;
         let (reader, writer) = tokio::io::split(stream);
         Ok((Half::Tls(reader), Half::Tls(writer), principal))

@@ -10,7 +10,7 @@ use security::sasl::Mechanism;
 use tokio::sync::mpsc;
 
 use super::read::Frames;
-use super::{Admission, End, NODE_LOGIN_MS, Peer, Pending};
+use super::{Admission, End, Peer, Pending};
 use crate::answer::{Outcome, Reply};
 use crate::api::sasl;
 use crate::context::Context;
@@ -22,6 +22,7 @@ use crate::rejections::{Closing, Reason};
 use crate::wait::within;
 
 const LOGIN_MS: i64 = 15_000;
+const TOO_LONG: &str = "the login took too long";
 /// How long a connection beyond the limits has to claim that it comes from a node.
 const CLAIM_MS: i64 = 250;
 /// A login needs at most five.
@@ -31,27 +32,22 @@ const FRAME_BYTES_MAX: usize = 8 * 1024;
 
 pub(super) async fn admit<E: Env>(
     context: &Arc<Context<E>>,
-    frames: &mut Frames<E>,
+    frames: &mut Frames<'_, E>,
     peer: &mut Peer,
     account: &Arc<Account>,
     replies: &mpsc::Sender<Box<Pending>>,
-    must_be_node: bool,
 ) -> Result<(), End> {
     if peer.is_logged_in() {
-        peer.claims_node = claims_node(context, frames, peer, must_be_node).await?;
+        peer.claims_node = claims_node(context, frames, peer).await?;
     } else {
+        let patience = frames.patience;
         let login = async {
-            peer.claims_node = claims_node(context, frames, peer, must_be_node).await?;
+            peer.claims_node = claims_node(context, frames, peer).await?;
             log_in(context, frames, peer, account, replies).await
         };
-        let limit_ms = if must_be_node {
-            NODE_LOGIN_MS
-        } else {
-            LOGIN_MS
-        };
-        match Box::pin(within(&context.env, limit_ms, login)).await {
+        match Box::pin(patience.within(LOGIN_MS, Some(&context.guard.login_memory), login)).await {
             Some(result) => result?,
-            None => return Err(refuse(context, peer, "the login took too long").await),
+            None => return Err(refuse(context, peer, TOO_LONG).await),
         }
     }
     if peer.claims_node {
@@ -70,9 +66,8 @@ pub(super) async fn admit<E: Env>(
 
 async fn claims_node<E: Env>(
     context: &Context<E>,
-    frames: &mut Frames<E>,
+    frames: &mut Frames<'_, E>,
     peer: &Peer,
-    must_be_node: bool,
 ) -> Result<bool, End> {
     if !context
         .config
@@ -80,7 +75,8 @@ async fn claims_node<E: Env>(
     {
         return Ok(false);
     }
-    let claim = frames.is_from_node(context);
+    let must_be_node = frames.patience.must_be_node;
+    let claim = frames.is_from_node();
     if !must_be_node {
         return claim.await;
     }
@@ -98,7 +94,7 @@ async fn claims_node<E: Env>(
 
 async fn log_in<E: Env>(
     context: &Arc<Context<E>>,
-    frames: &mut Frames<E>,
+    frames: &mut Frames<'_, E>,
     peer: &mut Peer,
     account: &Arc<Account>,
     replies: &mpsc::Sender<Box<Pending>>,
@@ -117,24 +113,22 @@ async fn log_in<E: Env>(
         let size = if is_raw {
             frames.raw_size().await?
         } else {
-            frames.size(context).await?
+            frames.size().await?
         };
         if size > bytes_max {
             return Err(refuse(context, peer, "a message is too large for a login").await);
         }
         let (frame, mut held) = frames.body(size, &as_stranger).await?;
-        let reply = match is_raw {
-            true => sasl::raw_message(context, peer, frame).await,
-            false => {
-                Box::pin(dispatch(
-                    context,
-                    peer,
-                    frame,
-                    &mut held,
-                    Admission::Served(Meter::NONE),
-                ))
-                .await
+        let admission = Admission::Served(Meter::NONE);
+        let step = async {
+            match is_raw {
+                true => sasl::raw_message(context, peer, frame).await,
+                false => Box::pin(dispatch(context, peer, frame, &mut held, admission)).await,
             }
+        };
+        // After wrong passwords, the logins of an address wait in line. Their clients may have left.
+        let Some(reply) = within(&context.env, LOGIN_MS, step).await else {
+            return Err(refuse(context, peer, TOO_LONG).await);
         };
         if let Reply::Now(Outcome::Close(closing)) = reply {
             return Err(End::Closed(closing));

@@ -24,7 +24,7 @@ pub(crate) enum Admission<E: Env> {
 /// Call it when the head of a request of `size` bytes has arrived.
 pub(super) async fn admit<E: Env>(
     context: &Arc<Context<E>>,
-    frames: &mut Frames<E>,
+    frames: &mut Frames<'_, E>,
     peer: &mut Peer,
     size: usize,
 ) -> Result<Admission<E>, End> {

@@ -2,8 +2,8 @@
 //!
 //! A client may be silent between requests for `connections.max.idle.ms`. Once it has begun a request, it has to go on: the
 //! head has to arrive within [`HEAD_MS`], and the rest at [`BYTES_PER_SECOND_MIN`] or faster in every interval of
-//! [`INTERVAL_MS`] but the first. Buffers grow with what has arrived, and so does the memory that the request holds
-//! ([`Held`]).
+//! [`INTERVAL_MS`] but the first. While the node has room, it has more [`Patience`]. Buffers grow with what has arrived,
+//! and so does the memory that the request holds ([`Held`]).
 //!
 //! Each request has a buffer of its own. A small request that waits for long therefore keeps no other bytes in memory. A
 //! connection without a request for [`QUIET_MS`] has no read buffer.
@@ -17,7 +17,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use types::{Mono, mutant};
 
-use super::{Admission, End, Peer, Pending, len, login, quota};
+use super::{Admission, End, Patience, Peer, Pending, len, login, quota};
 use crate::answer::{Outcome, Reply};
 use crate::context::Context;
 use crate::dispatch;
@@ -86,26 +86,20 @@ pub(super) async fn read_loop<E: Env>(
     mut peer: Peer,
     account: Arc<Account>,
     replies: mpsc::Sender<Box<Pending>>,
-    must_be_node: bool,
+    patience: &Patience<'_, E>,
 ) -> End {
     let limits = &context.config.limits;
     let requests = Budget::new(limits.queued_request_bytes_max / CONNECTION_PART);
     let answers = Budget::new(ANSWER_BYTES_MAX);
     let mut frames = Frames::<E> {
+        patience,
         clock: context.env.clock().clone(),
         timer: KeptTimer::default(),
         reader,
         ahead: BytesMut::new(),
         last_size: 0,
     };
-    let admitted = login::admit(
-        &context,
-        &mut frames,
-        &mut peer,
-        &account,
-        &replies,
-        must_be_node,
-    );
+    let admitted = login::admit(&context, &mut frames, &mut peer, &account, &replies);
     if let Err(end) = Box::pin(admitted).await {
         return end;
     }
@@ -115,7 +109,7 @@ pub(super) async fn read_loop<E: Env>(
         if peer.is_refused {
             return End::Refused;
         }
-        let size = match frames.size(&context).await {
+        let size = match frames.size().await {
             Ok(size) => size,
             Err(end) => return end,
         };
@@ -179,7 +173,8 @@ pub(super) async fn read_loop<E: Env>(
 }
 
 /// Splits the bytes of a connection into requests.
-pub(super) struct Frames<E: Env> {
+pub(super) struct Frames<'a, E: Env> {
+    pub patience: &'a Patience<'a, E>,
     clock: E::Clock,
     timer: KeptTimer,
     reader: channel::Reader<E>,
@@ -189,16 +184,16 @@ pub(super) struct Frames<E: Env> {
     last_size: usize,
 }
 
-impl<E: Env> Frames<E> {
+impl<E: Env> Frames<'_, E> {
     /// Reads the head of the next request, and returns the request's size.
-    pub async fn size(&mut self, context: &Context<E>) -> Result<usize, End> {
-        let limits = &context.config.limits;
+    pub async fn size(&mut self) -> Result<usize, End> {
+        let limits = &self.patience.context.config.limits;
+        let general = limits.request_bytes_max;
         self.begin(limits.connection_idle_ms_max).await?;
-        let mut deadline = None;
-        self.fill(4, &mut deadline).await?;
+        let mut began = None;
+        self.fill(4, &mut began).await?;
         let b = &self.ahead;
         let size = i32::from_be_bytes([b[0], b[1], b[2], b[3]]);
-        let general = limits.request_bytes_max;
         let within = |limit: usize| {
             let size = usize::try_from(size).ok();
             size.filter(|size| (4..=limit).contains(size))
@@ -206,7 +201,7 @@ impl<E: Env> Frames<E> {
         let Some(fits) = within(general) else {
             return Err(End::Closed(refused_size(size, general, &self.ahead[..4])));
         };
-        self.fill(HEAD_BYTES.min(4 + fits), &mut deadline).await?;
+        self.fill(HEAD_BYTES.min(4 + fits), &mut began).await?;
         let limit = dispatch::frame_bytes_max(self.key().0, general);
         within(limit).ok_or_else(|| End::Closed(refused_size(size, limit, &self.ahead[..4])))
     }
@@ -248,9 +243,9 @@ impl<E: Env> Frames<E> {
     }
 
     /// Whether the next request has the client id of nodes.
-    pub async fn is_from_node(&mut self, context: &Context<E>) -> Result<bool, End> {
+    pub async fn is_from_node(&mut self) -> Result<bool, End> {
         let end = HEAD_BYTES + CLIENT_ID.len();
-        if 4 + self.size(context).await? < end
+        if 4 + self.size().await? < end
             || usize::from((&self.ahead[HEAD_BYTES - 2..]).get_u16()) != CLIENT_ID.len()
         {
             return Ok(false);
@@ -282,11 +277,19 @@ impl<E: Env> Frames<E> {
         }
     }
 
-    /// Reads the head of a request until `wanted` bytes are there. The first wait sets `deadline`.
-    async fn fill(&mut self, wanted: usize, deadline: &mut Option<Mono>) -> Result<(), End> {
+    /// Reads the head of a request until `wanted` bytes are there. The first wait sets `began`.
+    async fn fill(&mut self, wanted: usize, began: &mut Option<Mono>) -> Result<(), End> {
+        let mut limit_ms = HEAD_MS;
         while self.ahead.len() < wanted {
-            let deadline = *deadline.get_or_insert_with(|| self.clock.mono().after_ms(HEAD_MS));
-            if !self.read_ahead(AHEAD_BYTES, deadline).await? {
+            let began = *began.get_or_insert_with(|| self.clock.mono());
+            if self
+                .read_ahead(AHEAD_BYTES, began.after_ms(limit_ms))
+                .await?
+            {
+                continue;
+            }
+            limit_ms += HEAD_MS;
+            if !self.patience.lasts(began, None) {
                 let why = "a request begins too slowly";
                 return Err(End::Closed(Closing::new(Reason::SlowRequest, why)));
             }
@@ -321,7 +324,7 @@ impl<E: Env> Frames<E> {
         if size <= AHEAD_BYTES {
             while self.ahead.len() < size {
                 if !self.read_ahead(AHEAD_BYTES, pace.next_check).await? {
-                    pace.check(self.ahead.len(), size).map_err(End::Closed)?;
+                    pace.check(self.patience, account, self.ahead.len(), size)?;
                 }
             }
             held.grow(size).await;
@@ -355,7 +358,7 @@ impl<E: Env> Frames<E> {
                 Either::First(Ok(0)) => return Err(incomplete()),
                 Either::First(Ok(_)) => {}
                 Either::First(Err(error)) => return Err(End::Io(error)),
-                Either::Second(()) => pace.check(have, size).map_err(End::Closed)?,
+                Either::Second(()) => pace.check(self.patience, account, have, size)?,
             }
         }
     }
@@ -368,6 +371,7 @@ fn incomplete() -> End {
 
 /// How fast a request has to arrive.
 struct Pace {
+    began: Mono,
     next_check: Mono,
     /// How many bytes have to be there then.
     wanted: usize,
@@ -378,6 +382,7 @@ impl Pace {
     /// The first check wants nothing more than what is there.
     fn begin(now: Mono, have: usize) -> Pace {
         Pace {
+            began: now,
             next_check: now.after_ms(INTERVAL_MS),
             wanted: have,
             is_over_limit: false,
@@ -389,6 +394,7 @@ impl Pace {
         let missing = whole.saturating_sub(have);
         let ms = missing as u64 * 1000 / BYTES_PER_SECOND_MIN_OVER_LIMIT as u64;
         Pace {
+            began: now,
             next_check: now.after_ms(INTERVAL_MS + ms as i64),
             wanted: whole,
             is_over_limit: true,
@@ -396,8 +402,16 @@ impl Pace {
     }
 
     /// Checks that enough has arrived, and sets the next check.
-    fn check(&mut self, have: usize, whole: usize) -> Result<(), Closing> {
-        if have < self.wanted {
+    fn check<E: Env>(
+        &mut self,
+        patience: &Patience<'_, E>,
+        account: &Account,
+        have: usize,
+        whole: usize,
+    ) -> Result<(), End> {
+        let may_be_slow =
+            !account.is_over_limit() && patience.lasts(self.began, account.used_pool());
+        if have < self.wanted && !may_be_slow {
             let (reason, why) = if self.is_over_limit {
                 (
                     Reason::RequestMemory,
@@ -407,7 +421,7 @@ impl Pace {
                 (Reason::SlowRequest, "a request was sent too slowly")
             };
             let detail = format!("{why} ({have} of {whole} bytes)");
-            return Err(Closing::new(reason, detail));
+            return Err(End::Closed(Closing::new(reason, detail)));
         }
         self.next_check = self.next_check.after_ms(INTERVAL_MS);
         self.wanted = have + BYTES_PER_SECOND_MIN * (INTERVAL_MS as usize / 1000);

@@ -1,7 +1,7 @@
 //! Writes answers in the order of their requests.
 //!
-//! A client that takes no answers is disconnected after a minute, or after seconds if others wait for the memory of its
-//! answers.
+//! A client that takes no answers is disconnected after seconds if others wait for their memory. Otherwise it has a
+//! minute, or the node's [`Patience`].
 
 use std::future::Future;
 use std::io::IoSlice;
@@ -15,13 +15,11 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use types::Mono;
 
-use super::{End, Pending, len};
+use super::{End, Patience, Pending, len};
 use crate::answer::{Outcome, Reply};
 use crate::memory::{Account, OVER_LIMIT_MS_MAX};
 use crate::rejections::{Closing, Reason};
 
-/// How long a client may take nothing of an answer.
-const STALL_MS_MAX: i64 = 60_000;
 /// How many bytes a client has to take in each interval.
 const INTERVAL_MS: i64 = 60_000;
 const INTERVAL_BYTES_MIN: usize = 64 * 1024;
@@ -34,11 +32,12 @@ const GATHER_BYTES_MAX: usize = 1024 * 1024;
 const CHUNKS_MAX: usize = 64;
 
 pub(super) async fn write_loop<E: Env>(
-    clock: E::Clock,
+    patience: &Patience<'_, E>,
     mut writer: channel::Writer<E>,
     mut queue: mpsc::Receiver<Box<Pending>>,
     account: Arc<Account>,
 ) -> End {
+    let clock = patience.context.env.clock();
     let mut head: Option<Box<Pending>> = None;
     loop {
         let mut pending = match head.take() {
@@ -95,7 +94,7 @@ pub(super) async fn write_loop<E: Env>(
                 }
             }
         }
-        if let Err(end) = write_all::<E>(&clock, &mut writer, out, deadline, &account).await {
+        if let Err(end) = write_all(patience, &mut writer, out, deadline, &account).await {
             return end;
         }
         for span in [&pending]
@@ -134,7 +133,7 @@ async fn ready(reply: &mut Reply) -> Option<Outcome> {
 
 /// Writes all chunks, or says why the connection has to end. `deadline` is for answers over the memory limit.
 async fn write_all<E: Env>(
-    clock: &E::Clock,
+    patience: &Patience<'_, E>,
     writer: &mut (impl AsyncWrite + Unpin),
     mut chunks: Vec<Bytes>,
     deadline: Option<Mono>,
@@ -143,31 +142,25 @@ async fn write_all<E: Env>(
     chunks.retain(|chunk| !chunk.is_empty());
     let mut slices: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
     let mut rest = &mut slices[..];
-    let mut pace = Pace::begin(clock.mono());
+    let clock = patience.context.env.clock();
+    let mut pace = Pace::begin(clock.mono(), deadline);
     while !rest.is_empty() {
         let write = writer.write_vectored(&rest[..rest.len().min(CHUNKS_MAX)]);
-        let next_check = pace.next_check();
-        let wait = deadline.map_or(next_check, |deadline| deadline.min(next_check));
-        let written = match race(write, clock.sleep_until(wait)).await {
+        match race(write, clock.sleep_until(pace.next_check())).await {
             Either::First(Ok(0)) => return Err(End::Io(std::io::ErrorKind::WriteZero.into())),
-            Either::First(Ok(written)) => written,
-            Either::First(Err(error)) => return Err(End::Io(error)),
-            Either::Second(()) if deadline.is_some_and(|deadline| deadline <= clock.mono()) => {
-                return Err(slow_reader(BLOCKS_OTHERS));
+            Either::First(Ok(written)) => {
+                pace.took(written);
+                IoSlice::advance_slices(&mut rest, written);
             }
-            Either::Second(()) => match pace.check(clock.mono(), account) {
-                Ok(()) => continue,
-                Err(why) => return Err(slow_reader(why)),
-            },
-        };
-        pace.took(clock.mono(), written);
-        IoSlice::advance_slices(&mut rest, written);
+            Either::First(Err(error)) => return Err(End::Io(error)),
+            Either::Second(()) => pace.check(patience, account)?,
+        }
     }
-    let deadline = pace.last_taken.after_ms(STALL_MS_MAX);
-    match race(writer.flush(), clock.sleep_until(deadline)).await {
-        Either::First(Ok(())) => Ok(()),
-        Either::First(Err(error)) => Err(End::Io(error)),
-        Either::Second(()) => Err(slow_reader(TAKES_NOTHING)),
+    loop {
+        match race(writer.flush(), clock.sleep_until(pace.next_check())).await {
+            Either::First(flushed) => return flushed.map_err(End::Io),
+            Either::Second(()) => pace.check(patience, account)?,
+        }
     }
 }
 
@@ -181,7 +174,8 @@ fn slow_reader(why: &str) -> End {
 
 /// How fast a client takes its answers.
 struct Pace {
-    last_taken: Mono,
+    began: Mono,
+    deadline: Option<Mono>,
     interval: Interval,
     /// For connections that block others.
     blocking_interval: Interval,
@@ -194,44 +188,48 @@ struct Interval {
 }
 
 impl Pace {
-    fn begin(now: Mono) -> Pace {
+    fn begin(now: Mono, deadline: Option<Mono>) -> Pace {
         let begin = || Interval {
             begin: now,
             bytes: 0,
         };
         Pace {
-            last_taken: now,
+            began: now,
+            deadline,
             interval: begin(),
             blocking_interval: begin(),
         }
     }
 
-    fn took(&mut self, now: Mono, bytes: usize) {
-        self.last_taken = now;
+    fn took(&mut self, bytes: usize) {
         self.interval.bytes += bytes;
         self.blocking_interval.bytes += bytes;
     }
 
     fn next_check(&self) -> Mono {
-        let stalled = self.last_taken.after_ms(STALL_MS_MAX);
         let slow = self.interval.begin.after_ms(INTERVAL_MS);
         let blocking = self.blocking_interval.begin.after_ms(BLOCKING_INTERVAL_MS);
-        stalled.min(slow).min(blocking)
+        self.deadline.unwrap_or(slow).min(slow).min(blocking)
     }
 
-    /// Judges the intervals that are over, and begins new ones. An error says what is wrong with the client.
-    fn check(&mut self, now: Mono, account: &Account) -> Result<(), &'static str> {
+    /// Judges the intervals that are over, and begins new ones.
+    fn check<E: Env>(&mut self, patience: &Patience<'_, E>, account: &Account) -> Result<(), End> {
+        let now = patience.context.env.clock().mono();
+        if self.deadline.is_some_and(|deadline| deadline <= now) {
+            return Err(slow_reader(BLOCKS_OTHERS));
+        }
         let blocking = &mut self.blocking_interval;
         if now >= blocking.begin.after_ms(BLOCKING_INTERVAL_MS) {
             if account.blocks_others() && blocking.bytes < BLOCKING_INTERVAL_BYTES_MIN {
-                return Err(BLOCKS_OTHERS);
+                return Err(slow_reader(BLOCKS_OTHERS));
             }
             (blocking.begin, blocking.bytes) = (now, 0);
         }
-        let is_over = now >= self.interval.begin.after_ms(INTERVAL_MS);
-        if is_over || now >= self.last_taken.after_ms(STALL_MS_MAX) {
-            if self.interval.bytes < INTERVAL_BYTES_MIN {
-                return Err(TAKES_NOTHING);
+        if now >= self.interval.begin.after_ms(INTERVAL_MS) {
+            if self.interval.bytes < INTERVAL_BYTES_MIN
+                && !patience.lasts(self.began, account.used_pool())
+            {
+                return Err(slow_reader(TAKES_NOTHING));
             }
             (self.interval.begin, self.interval.bytes) = (now, 0);
         }

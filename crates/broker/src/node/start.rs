@@ -244,6 +244,7 @@ impl<E: Env> Node<E> {
             shard_map,
             controller,
             connection_slots: Arc::new(Semaphore::new(connections)),
+            per_address: PerAddress::default(),
             node_slots: Arc::new(Semaphore::new(node_connections)),
             credits: Credits::new(),
             searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
@@ -323,11 +324,10 @@ impl<E: Env> Node<E> {
             "read-ahead",
             forget_idle(context.env.clone(), context.read_ahead.clone()),
         );
-        let per_address = PerAddress::default();
         for (index, listener) in listeners.into_iter().enumerate() {
             tasks.spawn(
                 "listener",
-                listener::accept_loop(context.clone(), listener, index, per_address.clone()),
+                listener::accept_loop(context.clone(), listener, index),
             );
         }
     }

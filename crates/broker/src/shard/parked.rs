@@ -125,11 +125,17 @@ impl<E: Env> Shard<E> {
         }
         let now = self.work.now().mono;
         for mut reader in std::mem::take(&mut self.parked.waiting) {
-            reader.ends.retain(|(partition, end)| {
+            // A consumer that is behind does not wait for its report.
+            if matches!(&reader.then, Then::Report(report) if report.is_closed()) {
+                continue;
+            }
+            // This runs in each turn, so it stops at the first end that is still owed.
+            let owed = reader.ends.iter().rposition(|(partition, end)| {
                 matches!(self.slots.get(partition), Some(Slot::Open(hosted))
                     if hosted.partition.owed_to_readers().is_some()
                         && hosted.partition.replica.durable_end() < *end)
             });
+            reader.ends.truncate(owed.map_or(0, |index| index + 1));
             if reader.ends.is_empty() || reader.deadline <= now {
                 match reader.then {
                     Then::Serve(message) => self.serve(message),

@@ -33,8 +33,14 @@ impl<E: Env> Partition<E> {
                 if fetch.counts_as_copied {
                     self.follower_fetched(work, *follower, wanted);
                 }
-                self.followers.add(&fetch.waiter, wanted.number);
-                self.read_for_follower(work, follower.id, wanted, budget)
+                let answer = self.read_for_follower(work, follower.id, wanted, budget);
+                // Such a follower waits for a throttle or for its disk. Appends would wake it in vain.
+                let has_backlog =
+                    answer.is_catch_up && wanted.offset.is_before(answer.high_watermark);
+                if !has_backlog || mutant!("OWN-throttle/e") {
+                    self.followers.add(&fetch.waiter, wanted.number);
+                }
+                answer
             }
             Reader::Consumer { isolation, rack } => {
                 // The records may already be there and only need a sync.

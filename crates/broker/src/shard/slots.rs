@@ -195,6 +195,12 @@ impl<E: Env> Shard<E> {
         match self.slots.get_mut(&install.partition) {
             Some(Slot::Open(hosted)) => hosted.install(&mut self.work, install),
             Some(Slot::Opening(opening)) => {
+                let me = self.work.config.me;
+                let is_replaced =
+                    opening.install.registration.leader == me && install.registration.leader != me;
+                if is_replaced && !mutant!("MOV-hung/b") {
+                    opening.refuse_all(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                }
                 (opening.install, opening.is_removed) = (install, false)
             }
             Some(Slot::Offline(known, _)) => **known = install,

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use broker::Limits;
 use protocol::metadata_request::MetadataRequestTopic;
 use protocol::{CreateTopicsRequest, MetadataRequest, Str};
 use types::ErrorCode;
 
+use crate::cluster::Cluster;
 use crate::site::{Site, Wire, limits};
+
+const LIMIT: &str = "ottla.auto.create.max.partitions.per.broker";
 
 fn wants(names: impl IntoIterator<Item = String>) -> MetadataRequest {
     let topic = |name| MetadataRequestTopic {
@@ -54,13 +56,7 @@ fn the_topics_of_one_request_are_made_by_one_decision() {
 
 #[test]
 fn a_request_makes_no_more_than_one_decision_can_hold() {
-    let mut site = Site::new(
-        Limits {
-            auto_create_partitions_max: usize::MAX,
-            ..limits()
-        },
-        &[("num.partitions", "99")],
-    );
+    let mut site = Site::new(limits(), &[(LIMIT, "1000000"), ("num.partitions", "99")]);
     site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         let request = wants((0..150).map(|number| format!("topic-{number}")));
@@ -73,13 +69,7 @@ fn a_request_makes_no_more_than_one_decision_can_hold() {
 
 #[test]
 fn a_cluster_with_too_many_partitions_makes_none_on_first_use() {
-    let mut site = Site::new(
-        Limits {
-            auto_create_partitions_max: 10,
-            ..limits()
-        },
-        &[("num.partitions", "3")],
-    );
+    let mut site = Site::new(limits(), &[(LIMIT, "10"), ("num.partitions", "3")]);
     site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         for number in 0..20 {
@@ -166,4 +156,14 @@ fn what_is_asked_twice_is_answered_once() {
         let by_id = wire.ask(&request, 12, 10_000).await.expect("an answer");
         assert_eq!(by_id.topics.len(), 1);
     });
+}
+
+#[test]
+fn the_limit_counts_for_each_broker() {
+    let mut cluster = Cluster::new(&[(LIMIT, "2")]);
+    let request = wants((0..10).map(|it| format!("t-{it}")));
+    cluster.ask(1, request.clone(), 12);
+    cluster.wait(1_000);
+    let topics = cluster.ask(1, request, 12).topics;
+    assert_eq!(topics.iter().filter(|it| it.error_code == 0).count(), 6);
 }

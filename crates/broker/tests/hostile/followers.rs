@@ -401,3 +401,32 @@ pub fn producers_do_not_wait_for_the_throttle_of_a_replica_that_joins() {
         assert!((0..4).any(|it| slowest_ms(side, it) < Some(100)), "{side}");
     }
 }
+
+/// Broker 2 copies 500 KB at this rate.
+fn throttled_move(rate: &str) -> (Cluster, Str) {
+    let mut cluster = Cluster::new(&[("replica.fetch.wait.max.ms", "5000")]);
+    let topic = cluster.create("orders", &[1]);
+    cluster.fill(&topic, 50);
+    cluster.set(None, "leader.replication.throttled.rate", rate);
+    cluster.set(Some(&topic), "leader.replication.throttled.replicas", "*");
+    cluster.reassign(&topic, &[1, 2]);
+    (cluster, topic)
+}
+
+#[test]
+pub fn a_fetch_goes_on_when_the_throttle_opens() {
+    let (mut cluster, topic) = throttled_move("50000");
+    cluster.wait(12_000);
+    assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2]);
+}
+
+#[test]
+pub fn appends_do_not_wake_a_throttled_fetch() {
+    let (mut cluster, moving) = throttled_move("1000");
+    let [quiet, moving] = [cluster.create("other", &[1]), moving].map(|topic| {
+        let before = cluster.world.polls();
+        cluster.times_to_produce(&topic, 200, 0);
+        cluster.world.polls() - before
+    });
+    assert!(moving < quiet + 200, "{moving} polls instead of {quiet}");
+}

@@ -44,6 +44,8 @@ impl TlsAcceptor for Signer {
 /// Its second listener needs so long for a signature.
 fn site(ms: usize) -> Site {
     let mut config: BrokerConfig = config(limits(), &[]);
+    // A crowd takes over half of them.
+    config.limits.open_files.connections = 210;
     let security = ListenerSecurity {
         tls: Some(Arc::new(Signer { ms })),
         sasl: None,
@@ -104,4 +106,20 @@ pub fn a_crowd_that_is_too_large_wastes_no_signature() {
     let (signed, served) = site.client(|env| crowd(env, 200));
     assert!((100..200).contains(&signed), "{signed}");
     assert_eq!(served, signed);
+}
+
+#[test]
+fn a_handshake_may_take_ten_minutes_on_a_node_with_room() {
+    site(0).client(|env| async move {
+        for (pause_ms, is_served) in [(290_000, true), (310_000, false)] {
+            let mut wire = Wire::to(&env, OTHER_PORT).await;
+            for step in [1, 2] {
+                wire.pause(pause_ms).await;
+                wire.send(&[step]).await;
+                wire.hear(1_000).await;
+            }
+            let answer = wire.ask(&ApiVersionsRequest::default(), 0, 1_000).await;
+            assert_eq!(answer.is_some(), is_served);
+        }
+    });
 }

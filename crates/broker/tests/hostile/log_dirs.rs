@@ -142,7 +142,12 @@ pub fn a_leader_makes_way_if_its_move_hangs() {
     let topic = cluster.create("orders", &[1, 2, 3]);
     *cluster.descriptors[1].hung_dir.lock().unwrap() = Some("/more".into());
     cluster.ask(1, move_of(&topic, "/more"), 2);
-    cluster.wait(11_000);
+    let (mut request, end_ms) = (produce(&topic, 1), cluster.now_ms() + 11_000);
+    request.timeout_ms = 30_000;
+    cluster.wait(1_000);
+    let error = cluster.ask(1, request, 12).responses[0].partition_responses[0].error_code;
+    assert_eq!(ErrorCode(error), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    cluster.wait(end_ms - cluster.now_ms());
     assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2, 3]));
     *cluster.descriptors[1].hung_dir.lock().unwrap() = None;
     cluster.wait(3_000);

@@ -259,8 +259,9 @@ fn a_user_is_no_node_by_its_client_id() {
 }
 
 #[test]
-fn a_stranger_has_fifteen_seconds() {
-    let took = secured(0).client(|env| async move {
+fn a_stranger_has_fifteen_seconds_on_a_crowded_node() {
+    let config = secure(site::config(site::crowded(), &[]), 0);
+    let took = Site::of(world::Profile::calm(), config).client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         wire.pause(10_000).await;
         wire.call(&ApiVersionsRequest::default(), 0).await;
@@ -366,4 +367,36 @@ fn a_delegation_token_cannot_outlive_its_limit() {
         assert_eq!(wire.hear(1_000).await, Heard::Closed);
         assert!(Wire::connect(&env).await.log_in(&login).await.is_err());
     });
+}
+
+#[test]
+fn a_login_may_take_minutes_on_a_node_with_room() {
+    secured(0).client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        for step in [handshake(1, "PLAIN"), authenticate(b"\0bob\0bob")] {
+            wire.pause(200_000).await;
+            wire.send(&step).await;
+            wire.hear(1_000).await;
+        }
+        wire.call(&MetadataRequest::default(), 12).await;
+    });
+}
+
+#[test]
+fn strangers_that_hold_much_memory_or_guess_get_no_patience() {
+    let token = [handshake(1, "OAUTHBEARER"), authenticate(&vec![0; 500_000])].concat();
+    let guess = [handshake(1, "PLAIN"), authenticate(b"\0bob\0x")].concat();
+    for (bytes, count) in [(token[..400_000].to_vec(), 60), (guess, 1_000)] {
+        secured(0).client(move |env| async move {
+            let stranger = async |_| {
+                let mut wire = Wire::connect(&env).await;
+                wire.send(&bytes).await;
+                while let Heard::Frame(_) = wire.hear(17_000).await {}
+                wire.closed_after(1).await
+            };
+            let closed = futures_util::future::join_all((0..count).map(stranger)).await;
+            let closed = closed.iter().flatten().count();
+            assert!(closed >= count * 3 / 4, "{closed} of {count}");
+        });
+    }
 }

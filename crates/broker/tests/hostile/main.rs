@@ -41,6 +41,7 @@ mod neighbours;
 mod open_files;
 mod opening;
 mod overload;
+mod patience;
 mod queues;
 mod quorum;
 mod quotas;

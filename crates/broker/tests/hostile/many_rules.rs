@@ -31,3 +31,12 @@ fn one_request_deletes_thousands_of_rules_that_it_names() {
         }
     });
 }
+
+#[test]
+fn one_request_repeats_megabytes_of_rules() {
+    secured(0).client(|env| async move {
+        let rule = allow("alice", Operation::Read, Resource::Topic, &"t".repeat(200));
+        let mut admin = Wire::of(&env, "admin").await;
+        assert!(admin.set_acls(&vec![rule; 12_000], true).await);
+    });
+}

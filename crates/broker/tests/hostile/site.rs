@@ -44,6 +44,13 @@ pub fn limits() -> Limits {
     }
 }
 
+/// One connection takes half of the slots, so a slow client gets no patience.
+pub fn crowded() -> Limits {
+    let mut limits = limits();
+    limits.open_files.connections = 2;
+    limits
+}
+
 /// The configuration of a single node.
 pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
     let listener = |port| ListenerConfig {

@@ -1,9 +1,11 @@
-//! Clients that are slow or silent, or that do not read the answers.
+//! Clients that are slow or silent, or that do not read the answers. `patience` has nodes with room for them.
 
 use broker::{Limits, OpenFiles};
 use protocol::{ApiKey, ApiVersionsRequest, MetadataRequest, Str};
 
-use crate::site::{Heard, Site, Wire, announce, await_a_record, frame, head, limits, make};
+use crate::site::{
+    Heard, Site, Wire, announce, await_a_record, crowded, frame, head, limits, make,
+};
 
 const KIB: usize = 1024;
 
@@ -34,7 +36,7 @@ fn who_says_nothing_for_ten_minutes_is_closed() {
 fn a_request_that_has_begun_comes_with_its_head_within_five_seconds() {
     let begun = head(100, ApiKey::METADATA.0, 1);
     for sent in [1, 4, 8, 13] {
-        let mut site = Site::new(limits(), &[]);
+        let mut site = Site::new(crowded(), &[]);
         let begun = begun[..sent].to_vec();
         let took = site.client(|env| async move {
             let mut wire = Wire::connect(&env).await;
@@ -50,7 +52,7 @@ fn a_request_that_has_begun_comes_with_its_head_within_five_seconds() {
 
 #[test]
 fn who_trickles_the_head_is_closed_as_well() {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(crowded(), &[]);
     let taken = site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         let mut taken = 0;
@@ -70,7 +72,7 @@ fn who_trickles_the_head_is_closed_as_well() {
 /// Sends `at_once` bytes, then `bytes_per_second`. Returns after how many seconds the connection
 /// was closed.
 fn body_at(at_once: usize, bytes_per_second: usize) -> (Site, u64) {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(crowded(), &[]);
     let seconds = site.client(move |env| async move {
         let mut wire = Wire::connect(&env).await;
         let size = 1024 * KIB;
@@ -113,7 +115,7 @@ fn a_fast_beginning_buys_no_time() {
 
 #[test]
 fn a_client_without_a_body_is_closed_in_seconds_and_not_in_hours() {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(crowded(), &[]);
     let took = site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         let mut begun = announce(100 << 20, ApiKey::PRODUCE.0, 13);
@@ -126,7 +128,7 @@ fn a_client_without_a_body_is_closed_in_seconds_and_not_in_hours() {
 
 #[test]
 fn who_takes_no_answers_is_closed_after_a_minute() {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(crowded(), &[]);
     let took_ms = site.client(|env| async move {
         use env::{Clock, Env};
         let mut wire = Wire::connect(&env).await;
@@ -142,7 +144,7 @@ fn who_takes_no_answers_is_closed_after_a_minute() {
 /// A client that reads single bytes is too slow. It would keep answers in memory for years.
 #[test]
 fn who_takes_answers_byte_by_byte_is_closed_as_well() {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(crowded(), &[]);
     let took_s = site.client(|env| async move {
         use env::{Clock, Env, Spawner};
         let start = env.clock().mono();
@@ -192,7 +194,7 @@ fn who_leaves_while_an_answer_is_awaited_is_not_waited_for() {
 
 #[test]
 fn who_takes_answers_slowly_is_served() {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(crowded(), &[]);
     site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         for _ in 0..3 {

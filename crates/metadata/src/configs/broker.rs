@@ -11,6 +11,7 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct BrokerConfig {
     pub auto_create_topics_enable: bool,
+    pub auto_create_max_partitions_per_broker: i32,
     pub delete_topic_enable: bool,
     pub delegation_token_expiry_time_ms: i64,
     pub delegation_token_max_lifetime_ms: i64,
@@ -98,6 +99,8 @@ impl BrokerConfig {
         let long = |name| layers.integer(name);
         BrokerConfig {
             auto_create_topics_enable: layers.boolean("auto.create.topics.enable"),
+            auto_create_max_partitions_per_broker: layers
+                .int("ottla.auto.create.max.partitions.per.broker"),
             delete_topic_enable: layers.boolean("delete.topic.enable"),
             delegation_token_expiry_time_ms: long("delegation.token.expiry.time.ms"),
             delegation_token_max_lifetime_ms: long("delegation.token.max.lifetime.ms"),

@@ -1,5 +1,7 @@
 //! Answers DescribeConfigs requests.
 
+use std::collections::BTreeSet;
+
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -14,9 +16,10 @@ use super::{Scope, find, keys};
 use crate::image::Image;
 use crate::names;
 
-/// The approximate memory limit of a response: enough for about ten thousand topics without
-/// synonyms and documentation.
+/// The approximate memory limit of a response.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Each of its topics raises that limit, because tools ask for all of them in one request. It is enough for synonyms.
+const TOPIC_BYTES: usize = 8 * 1024;
 /// The error for all further resources.
 const TOO_MANY: &str =
     "The response would be too large. Ask for fewer resources at a time, or without documentation.";
@@ -28,6 +31,12 @@ struct Wanted {
 }
 
 impl Image {
+    /// About the most memory that any response needs.
+    #[must_use]
+    pub fn described_bytes_max(&self) -> usize {
+        BYTES_MAX + self.topics.len() * TOPIC_BYTES
+    }
+
     /// The caller must check the authorisation.
     #[must_use]
     pub fn describe_configs(&self, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -44,11 +53,16 @@ impl Image {
             failed(resource, code, Some(Str::from_static(why)))
         };
         // Limit the size: a request with many short names would need a very large response.
-        let mut bytes = 0;
+        let topics =
+            (request.resources.iter()).filter_map(|it| Some(self.topic(&it.resource_name)?.id));
+        let (mut bytes, bytes_max) = (
+            0,
+            BYTES_MAX + BTreeSet::from_iter(topics).len() * TOPIC_BYTES,
+        );
         let results = (request.resources.iter())
             .map(|resource| match all_known {
                 false => refused(resource, ErrorCode::INVALID_REQUEST.message()),
-                true if bytes > BYTES_MAX => refused(resource, TOO_MANY),
+                true if bytes > bytes_max => refused(resource, TOO_MANY),
                 true => self.describe_resource(resource, wanted, &mut bytes),
             })
             .collect();

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use env::{Clock, Disk, Either3, Env, race3};
+use env::{Clock, Disk, Either3, Env, race, race3};
 use futures_util::FutureExt;
 use protocol::FetchResponse;
 use tokio::sync::oneshot;
@@ -26,7 +26,7 @@ use crate::planned_read::PlannedRead;
 use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage, Unsynced,
 };
-use crate::wait::{pause, rare_pause, waited_enough};
+use crate::wait::{pause, rare_pause, until, waited_enough};
 
 /// Most bytes that are read for a fetch while half of the memory is in use. So answers that nobody
 /// takes leave room for others, and slow clients can take so much in time.
@@ -40,6 +40,9 @@ const QUESTION_PARTITIONS_MIN: usize = 25;
 /// A pause takes at most a second, and a twentieth of `max_wait_ms`.
 const PAUSE_MS_MAX: i64 = 1_000;
 const PAUSES_MIN: i64 = 20;
+/// The shortest and the longest pause of a throttled fetch. The throttle keeps the bytes of that time.
+/// It can also open early, if a read was smaller than planned.
+const THROTTLED_MS: [i64; 2] = [20, 500];
 
 /// A fetch that may wait.
 pub(super) struct Poll<E: Env> {
@@ -117,9 +120,10 @@ impl<E: Env> Poll<E> {
             let pause_ms = pause_ms
                 .min(self.wait_ms_max / PAUSES_MIN)
                 .min(PAUSE_MS_MAX);
+            let opens = self.throttled_until(&answers);
             let news = async {
                 pause(&self.context.env, pause_ms).await;
-                waiter.arrived.notified().await;
+                race(waiter.arrived.notified(), until(&self.context.env, opens)).await;
             };
             // News come last. They can arrive without a pause, and without records for this reader.
             let woken = race3(&mut superseded, enough, news).await;
@@ -182,6 +186,22 @@ impl<E: Env> Poll<E> {
         );
         held.resize(needed.min(kept)).await;
         (response, held)
+    }
+
+    /// When the leader's throttle opens, if it holds records back.
+    fn throttled_until(&self, answers: &[FetchAnswer<E::Disk>]) -> Option<Mono> {
+        let is_held_back = |it: &FetchAnswer<_>| it.deposit.is_some() && it.rest.is_some();
+        if self.catch_up_bytes == 0
+            || !answers.iter().any(is_held_back)
+            || mutant!("OWN-throttle/f")
+        {
+            return None;
+        }
+        // It can have opened since the shard has looked.
+        let now = self.context.env.clock().mono();
+        let opens = self.context.replication.leader_throttle.closed_until(now);
+        let [min, max] = THROTTLED_MS.map(|ms| now.after_ms(ms));
+        Some(opens.unwrap_or(now).clamp(min, max))
     }
 
     /// Sets the partitions to ask first. Returns where news arrive, and whether there can be any.

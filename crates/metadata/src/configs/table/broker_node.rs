@@ -23,6 +23,8 @@ keys! {
         "The names under which browsers on other machines may open the console. They need HTTPS and a login." Implemented;
     "auto.create.topics.enable" Boolean "true" [Any] High ReadOnly
         "Whether a topic is created when a client asks for it and it does not exist." Implemented;
+    "ottla.auto.create.max.partitions.per.broker" Int "10000" [AtLeast(0)] Low ReadOnly
+        "No topic is created on first use while the cluster has so many partitions for each of its brokers. CreateTopics still works. Kafka has no such limit." Implemented;
     "delete.topic.enable" Boolean "true" [Any] High ReadOnly
         "Whether topics can be deleted." Implemented;
     "num.partitions" Int "1" [AtLeast(1)] Medium ReadOnly

@@ -19,7 +19,7 @@ pub(super) const EVENTS: &[Event] = events! {
     "appends_refused" "A log refuses records for now, because disk space, memory or open files have run out."
         "Free what the message names. Producers try again.";
     "auto_create_refused" "A client asked for an unknown topic, but there are too many partitions to create it automatically."
-        "Look for a client that invents names. `ottla topic create` still works.";
+        "Look for a client that invents names, or raise ottla.auto.create.max.partitions.per.broker. `ottla topic create` still works.";
     "broker_fenced" "The controller no longer counts on a broker, and other brokers lead its partitions."
         "Nothing if you stopped it. Otherwise `ottla cluster health` says what to do.";
     "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."

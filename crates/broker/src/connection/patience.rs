@@ -1,0 +1,73 @@
+//! When a client may miss a time limit (docs/decisions/0101-slow-clients.md).
+//!
+//! Many clients touch their connections only when their application polls, and some have slow links.
+//! So the short limits for handshakes, logins, requests and answers count only while others may need
+//! the connection's slot or its memory.
+
+use std::net::IpAddr;
+
+use env::{Clock, Either, Env, race};
+use types::{Mono, mutant};
+
+use crate::context::Context;
+use crate::memory::Memory;
+use crate::wait::pause;
+
+/// It also counts if `connections.max.idle.ms` is higher.
+const MS_MAX: i64 = 600_000;
+const CHECK_MS: i64 = 1_000;
+/// A connection beyond the limits has only so long for the handshake, and for its login.
+const NODE_LOGIN_MS: i64 = 1_000;
+
+/// The patience with one connection.
+pub(super) struct Patience<'a, E: Env> {
+    pub context: &'a Context<E>,
+    pub client: IpAddr,
+    /// It has a slot that is reserved for nodes.
+    pub must_be_node: bool,
+}
+
+impl<E: Env> Patience<'_, E> {
+    /// Whether a slow step that `began` then may go on. `pool` is the one that the connection uses.
+    pub fn lasts(&self, began: Mono, pool: Option<&Memory>) -> bool {
+        let (context, limits) = (self.context, &self.context.config.limits);
+        let has_room = !self.must_be_node
+            && context.connection_slots.available_permits() > limits.open_files.connections / 2
+            && context.per_address.of(self.client) <= limits.connections_max_of(self.client) / 2
+            && pool.is_none_or(Memory::is_mostly_free);
+        (has_room || mutant!("WIR-patience/b"))
+            && context.env.clock().mono()
+                < began.after_ms(limits.connection_idle_ms_max.min(MS_MAX))
+            && !mutant!("WIR-patience")
+    }
+
+    /// The short limit for a handshake or a login.
+    pub fn limit_ms(&self, client_ms: i64) -> i64 {
+        if self.must_be_node {
+            NODE_LOGIN_MS
+        } else {
+            client_ms
+        }
+    }
+
+    /// The result of `step`, or `None` if both its limit and the patience have ended.
+    pub async fn within<T>(
+        &self,
+        client_ms: i64,
+        pool: Option<&Memory>,
+        step: impl Future<Output = T>,
+    ) -> Option<T> {
+        let env = &self.context.env;
+        let began = env.clock().mono();
+        let too_long = async {
+            pause(env, self.limit_ms(client_ms)).await;
+            while self.lasts(began, pool) {
+                pause(env, CHECK_MS).await;
+            }
+        };
+        match race(step, too_long).await {
+            Either::First(result) => Some(result),
+            Either::Second(()) => None,
+        }
+    }
+}
