@@ -77,9 +77,12 @@ def wait_for_the_disk(folder):
         os.sync()
         before, free = free, shutil.disk_usage(folder).free
         if before is not None and abs(free - before) < 2**20:
-            return
+            break
         # Kafka deletes its files after a second.
         time.sleep(1.2)
+    # A virtual machine gives freed memory to its host within two seconds, and its disk can stand still meanwhile.
+    if any(Path("/sys/bus/virtio/drivers/virtio_balloon").glob("virtio*")):
+        time.sleep(2.5)
 
 
 def stat(pid, number):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Shows whether the host stops this virtual machine when its cores and its disk are busy at the same time, and what new memory costs. No broker runs."""
+"""Shows whether the host stops this virtual machine when its cores and its disk are busy at the same time, and what new and freed memory cost. No broker runs."""
 
 import argparse
 import mmap
@@ -60,13 +60,26 @@ def new_memory():
     return f"{HUGE_PAGE / median(times) / 1e6:.0f} MB/s in the median; 2 MiB took {min(times) * 1e3:.1f} to {max(times) * 1e3:.1f} ms"
 
 
+def slowest_sync(appends):
+    start, times = time.monotonic(), []
+    while (began := time.monotonic()) < start + 2 * SECONDS:
+        next(appends)
+        times.append((time.monotonic() - began, began - start))
+    took, at = max(times)
+    return f"{took * 1e3:.0f} ms, after {at:.1f} s"
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--data", help="a folder on the disk that you want to measure")
-    appends = synced_appends(parser.parse_args().data, 4 << 20)
+    folder = parser.parse_args().data
+    small, appends = synced_appends(folder, 4096), synced_appends(folder, 4 << 20)
+    print("slowest small sync:", slowest_sync(small))
     print("idle disk:", measure(lambda: time.sleep(0.1)))
     print("busy disk:", measure(lambda: next(appends)))
     print("new memory:", new_memory())
+    # The disk can stand still while the host takes that memory back.
+    print("slowest small sync after it is freed:", slowest_sync(small))
 
 
 if __name__ == "__main__":
