@@ -14,6 +14,11 @@ use crate::transaction::{State, Transaction};
 
 /// How long an answer waits for its commit. Then the client looks for the coordinator again.
 const COMMIT_TIMEOUT_MS: i64 = 5_000;
+/// A new coordinator leaves an open transaction at least so long, or its whole timeout if that is
+/// shorter. Its producer may have had nobody to commit with.
+const GRACE_MS: i64 = 10_000;
+/// No grace lasts longer after the timeout, however often the coordinator moves.
+const OVERDUE_MS_MAX: i64 = 60_000;
 /// The ids that one tick checks for expiry. Flink uses a new id for each checkpoint.
 const EXAMINED_MAX: usize = 1_000;
 
@@ -89,6 +94,16 @@ impl TransactionCoordinator {
     }
 }
 
+/// When a new coordinator aborts an open transaction.
+fn inherited_deadline(txn: &Transaction, now: Now) -> Mono {
+    // The clock of the last leader may have been ahead.
+    let used_ms = now.wall.0.saturating_sub(txn.started.0).max(0);
+    let timeout_ms = i64::from(txn.timeout_ms);
+    let left_ms = timeout_ms.saturating_sub(used_ms);
+    let grace_ms = GRACE_MS.min(timeout_ms).min(left_ms + OVERDUE_MS_MAX);
+    now.mono.after_ms(left_ms.max(grace_ms))
+}
+
 impl StateMachine for TransactionCoordinator {
     type Request = Request;
     type Response = Response;
@@ -148,12 +163,8 @@ impl StateMachine for TransactionCoordinator {
         for (id, txn) in &self.transactions {
             if txn.state == State::Ongoing && !mutant!("TXN-38") {
                 sometimes!(Common: "a new coordinator finds an open transaction");
-                // The clock of the last leader may have been ahead.
-                let used_ms = now.wall.0.saturating_sub(txn.started.0).max(0);
-                let at = now
-                    .mono
-                    .after_ms(i64::from(txn.timeout_ms).saturating_sub(used_ms));
-                soft.timers.set(Timer::Timeout, id, at);
+                soft.timers
+                    .set(Timer::Timeout, id, inherited_deadline(txn, now));
             } else if txn.state.is_prepared() && !mutant!("TXN-15") {
                 sometimes!(Common: "a new coordinator finds a prepared commit"
                     if txn.state == State::PrepareCommit);

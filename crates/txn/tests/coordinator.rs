@@ -15,10 +15,10 @@ struct Host {
 }
 
 impl Host {
-    /// Has an open transaction of epoch 0 in partition 0, with a timeout of 5 s.
+    /// Has an open transaction of epoch 0 in partition 0, with a timeout of 15 s.
     fn new() -> Host {
         let config = TransactionConfig {
-            timeout_ms_max: 5_000,
+            timeout_ms_max: 15_000,
             id_expiration_ms: 2_000,
             expiration_check_ms: 1_000,
             wait_ms_max: 100,
@@ -104,7 +104,7 @@ impl Host {
     fn init(&mut self, epoch: Option<i16>) -> String {
         self.ask(InitProducer {
             transactional_id: "id".into(),
-            timeout_ms: 5_000,
+            timeout_ms: 15_000,
             current: epoch.map(|it| Producer::new(7, it)),
             unused_id: ProducerId(7),
         })
@@ -211,7 +211,13 @@ fn a_new_producer_needs_one_request_and_the_old_one_cannot_disturb_it() {
 
 #[test]
 fn a_timeout_survives_a_fail_over_and_its_producer_can_go_on() {
-    for (clock_jump_ms, left_ms) in [(0, 2_000), (-1_000_000, 5_000)] {
+    // In the last two cases, the transaction is overdue when its new coordinator starts.
+    for (clock_jump_ms, left_ms) in [
+        (0, 12_000),
+        (-1_000_000, 15_000),
+        (20_000, 10_000),
+        (70_000, 2_000),
+    ] {
         let mut host = Host::new();
         host.wait(3_000);
         host.now.wall.0 += clock_jump_ms;
@@ -245,7 +251,7 @@ fn many_ids_expire_in_parts() {
     for number in 0..1_500 {
         host.ask(InitProducer {
             transactional_id: format!("checkpoint-{number}").into(),
-            timeout_ms: 5_000,
+            timeout_ms: 15_000,
             current: None,
             unused_id: ProducerId(100 + number),
         });
