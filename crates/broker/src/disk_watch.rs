@@ -84,7 +84,8 @@ async fn check<D: Disk>(
             event = "disk_full",
             %dir, free = room.free,
             "the disk is full: produce is refused, everything else goes on; make room, lower \
-             retention.bytes, or delete records"
+             retention.bytes, or delete records; on a tiny disk, or one that tells no size, set \
+             ottla.disk.reserve.bytes=0"
         );
     } else {
         tracing::info!(event = "disk_has_room", %dir, free = room.free, "the disk has room again");

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use env::{Disk, DiskEntry, EntryKind};
+use futures_util::future::join_all;
 use types::{PartitionIndex, Uuid};
 
 use crate::error::StorageError;
@@ -14,6 +15,9 @@ use crate::files;
 use crate::names;
 use crate::recovery::read_metadata;
 use crate::state::StateFile;
+
+/// So many topic ids are read at a time. A starting node opens no log before it has them all.
+const READS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDir {
@@ -31,24 +35,25 @@ pub struct PartitionDir {
 /// # Errors
 /// The disk fails, or [`StorageError::Damaged`] if a `partition.metadata` cannot be understood.
 pub async fn partitions<D: Disk>(disk: &D, path: &Path) -> Result<Vec<PartitionDir>, StorageError> {
-    let mut out = Vec::new();
-    for entry in disk.list(path).await.map_err(StorageError::io(path))? {
-        if entry.kind != EntryKind::Directory {
-            continue;
-        }
-        let Some((topic, partition)) = parse_dir_name(&entry.name) else {
-            continue;
-        };
-        let path = path.join(&entry.name);
-        let topic_id = read_metadata(disk, &path).await?;
-        out.push(PartitionDir {
-            path,
-            topic,
-            partition,
-            topic_id,
-        });
+    let entries = disk.list(path).await.map_err(StorageError::io(path))?;
+    let mut dirs = Vec::new();
+    for entry in entries.iter().filter(|it| it.kind == EntryKind::Directory) {
+        dirs.extend(
+            parse_dir_name(&entry.name).map(|(topic, partition)| PartitionDir {
+                path: path.join(&entry.name),
+                topic,
+                partition,
+                topic_id: None,
+            }),
+        );
     }
-    Ok(out)
+    for part in dirs.chunks_mut(READS_MAX) {
+        let ids = join_all(part.iter().map(|dir| read_metadata(disk, &dir.path))).await;
+        for (dir, id) in part.iter_mut().zip(ids) {
+            dir.topic_id = id?;
+        }
+    }
+    Ok(dirs)
 }
 
 /// The topic id in `log-state`, if this file is valid. It has a checksum, unlike

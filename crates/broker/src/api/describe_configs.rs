@@ -15,8 +15,6 @@ use crate::guard::{Access, DescribeConfigs, Group, Operation, Topic, needs};
 needs!(DescribeConfigsRequest:
     DescribeConfigs on Topic, DescribeConfigs on Group, DescribeConfigs on Cluster);
 
-/// About so many bytes of an answer describe one resource.
-const RESOURCE_BYTES: usize = 8 * 1024;
 /// A topic has about so many settings.
 const RESOURCE_KEYS: usize = 35;
 
@@ -41,9 +39,8 @@ pub(crate) async fn handle<E: Env>(
         }));
         verdict.is_ok()
     });
-    let bytes = request.resources.len() * RESOURCE_BYTES;
-    let bytes_max = call.context.image().described_bytes_max();
-    call.reserve_answer(bytes.min(bytes_max)).await;
+    let bytes = call.context.image().described_bytes(&request);
+    call.reserve_answer(bytes).await;
     let damaged = match request.resources.iter().any(wants_damaged) {
         true => Some(findings::find_damaged(call.context).await),
         false => None,

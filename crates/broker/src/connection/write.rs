@@ -1,7 +1,7 @@
 //! Writes answers in the order of their requests.
 //!
-//! A client that takes no answers is disconnected after seconds if others wait for their memory. Otherwise it has a
-//! minute, or the node's [`Patience`].
+//! A client that takes no answers is disconnected after seconds if others wait for their memory. Otherwise it has
+//! one to two minutes, or the node's [`Patience`].
 
 use std::future::Future;
 use std::io::IoSlice;

@@ -100,7 +100,12 @@ impl Fetches {
         if self.waiting.len() == self.waiting.capacity() {
             self.waiting.retain(|(news, _)| news.strong_count() > 0);
         }
-        match self.waiting.iter_mut().find(|it| it.0.ptr_eq(news)) {
+        // Thousands can wait here. The caller's reference is the only one if this fetch waits nowhere.
+        let known = match news.weak_count() {
+            1 => None,
+            _ => self.waiting.iter_mut().find(|it| it.0.ptr_eq(news)),
+        };
+        match known {
             Some(known) => known.1 = number,
             None => self.waiting.push((news.clone(), number)),
         }

@@ -1,6 +1,7 @@
 //! Partitions whose logs are still being opened. Clients must get errors after which they try
 //! again.
 
+use env::{Disk, Env};
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::describe_producers_request::TopicRequest;
 use protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -247,4 +248,13 @@ pub fn a_clean_start_causes_no_checkpoint() {
     site.kill_and_start();
     assert!(!has_checkpoint_after(&mut site, 3, 1_000));
     assert!(has_checkpoint_after(&mut site, 0, 300_000));
+}
+
+#[test]
+fn a_deleted_log_that_cannot_be_removed_does_not_prevent_the_start() {
+    let mut site = Site::new(limits(), &[]);
+    let folder = std::path::Path::new("/data/old-0.00-delete/copy");
+    site.on_broker(|env| async move { env.disk().create_dir_all(folder).await.unwrap() });
+    site.kill_and_start();
+    site.client(|env| async move { Wire::connect(&env).await.create(&"new".into(), 1).await });
 }

@@ -26,6 +26,8 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 /// How often, and how long, to wait for the readers of a file.
 const TRIES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(10);
+/// NFS and FUSE only rename a deleted file while it is open. Its directory could not be deleted meanwhile.
+const KEEP_OPEN_NAMES: [rustix::fs::FsWord; 2] = [rustix::fs::NFS_SUPER_MAGIC, 0x6573_5546];
 /// The `libc` crate lacks it.
 const F_SETSIG: libc::c_int = 10;
 
@@ -70,6 +72,9 @@ impl Reclaimer {
         }
         let space = rustix::fs::statvfs(path).ok()?;
         if space.f_bavail.saturating_mul(space.f_frsize) < FREE_BYTES_MIN {
+            return None;
+        }
+        if KEEP_OPEN_NAMES.contains(&rustix::fs::statfs(path).ok()?.f_type) {
             return None;
         }
         let permit = Arc::clone(&self.room).try_acquire_owned().ok()?;

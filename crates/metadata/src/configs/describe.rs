@@ -18,8 +18,8 @@ use crate::names;
 
 /// The approximate memory limit of a response.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Each of its topics raises that limit, because tools ask for all of them in one request. It is enough for synonyms.
-const TOPIC_BYTES: usize = 8 * 1024;
+/// About the size of one resource in a response, with synonyms.
+const RESOURCE_BYTES: usize = 8 * 1024;
 /// The error for all further resources.
 const TOO_MANY: &str =
     "The response would be too large. Ask for fewer resources at a time, or without documentation.";
@@ -31,10 +31,21 @@ struct Wanted {
 }
 
 impl Image {
-    /// About the most memory that any response needs.
+    /// About the memory that the response needs.
     #[must_use]
-    pub fn described_bytes_max(&self) -> usize {
-        BYTES_MAX + self.topics.len() * TOPIC_BYTES
+    pub fn described_bytes(&self, request: &DescribeConfigsRequest) -> usize {
+        match request.resources.len() * RESOURCE_BYTES {
+            bytes @ ..=BYTES_MAX => bytes,
+            bytes => bytes.min(self.described_bytes_max(request)),
+        }
+    }
+
+    /// Many short names would need a very large response. But each topic raises the limit, because
+    /// tools ask for all of them in one request.
+    fn described_bytes_max(&self, request: &DescribeConfigsRequest) -> usize {
+        let topics =
+            (request.resources.iter()).filter_map(|it| Some(self.topic(&it.resource_name)?.id));
+        BYTES_MAX + BTreeSet::from_iter(topics).len() * RESOURCE_BYTES
     }
 
     /// The caller must check the authorisation.
@@ -52,13 +63,7 @@ impl Image {
             let code = ErrorCode::INVALID_REQUEST;
             failed(resource, code, Some(Str::from_static(why)))
         };
-        // Limit the size: a request with many short names would need a very large response.
-        let topics =
-            (request.resources.iter()).filter_map(|it| Some(self.topic(&it.resource_name)?.id));
-        let (mut bytes, bytes_max) = (
-            0,
-            BYTES_MAX + BTreeSet::from_iter(topics).len() * TOPIC_BYTES,
-        );
+        let (mut bytes, bytes_max) = (0, self.described_bytes_max(request));
         let results = (request.resources.iter())
             .map(|resource| match all_known {
                 false => refused(resource, ErrorCode::INVALID_REQUEST.message()),
