@@ -35,7 +35,6 @@ pub(crate) fn recover(
         },
         durability: Durability::Synced,
         min_insync_replicas: 1,
-        producer_id_expiration_ms: i64::MAX,
     };
     Replica::new(
         config,

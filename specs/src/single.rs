@@ -169,7 +169,6 @@ impl Single {
             },
             durability: Durability::Synced,
             min_insync_replicas: 1,
-            producer_id_expiration_ms: i64::MAX,
         }
     }
 

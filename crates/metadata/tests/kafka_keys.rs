@@ -89,7 +89,6 @@ const READ_AT_START: &[&str] = &[
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
     "sasl.mechanism.inter.broker.protocol",
-    "producer.id.expiration.ms",
 ];
 
 fn described(key: &ConfigKey) -> Vec<String> {

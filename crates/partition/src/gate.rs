@@ -189,7 +189,6 @@ mod tests {
             },
             durability: Durability::Synced,
             min_insync_replicas: 1,
-            producer_id_expiration_ms: i64::MAX,
         };
         let log = Recovered {
             fence: Fence(0),

@@ -1,6 +1,6 @@
 //! The inputs of a replica.
 
-use types::{BrokerId, LeaderEpoch, LogPosition, NextOffset, Offset, PartitionEpoch};
+use types::{BrokerId, LeaderEpoch, LogPosition, NextOffset, Offset, PartitionEpoch, ProducerId};
 
 use crate::batch::{Acks, BatchMeta, Origin};
 use crate::follower::{FetchPosition, LeaderAnswer};
@@ -96,7 +96,6 @@ pub enum Input {
     ConfigChanged {
         durability: Durability,
         min_insync_replicas: i32,
-        producer_id_expiration_ms: i64,
     },
     /// A follower has fetched. This shows how much of the log it has.
     FollowerFetched {
@@ -119,6 +118,8 @@ pub enum Input {
     },
     /// The request with this token has timed out.
     TimedOut { token: u64 },
-    /// Remove producers that have been idle for `producer.id.expiration.ms`.
-    ExpireProducers,
+    /// One step of the search for producers that have been idle for `after_ms`.
+    ExpireProducers { from: ProducerId, after_ms: i64 },
+    /// The last batch is of this producer, and before the leader's [`expired_end`](crate::Replica::expired_end).
+    CopiedExpired { producer_id: ProducerId },
 }

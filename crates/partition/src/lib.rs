@@ -15,7 +15,7 @@
 //!   written_end <= log_end`.
 //! * The last entry in a leader's epoch cache is its own epoch. It starts at or below `log_end`.
 //! * The producer state and the epoch cache depend only on the log. [`LogState::apply`] builds
-//!   them, for new batches and when a log is opened.
+//!   them, for new batches and when a log is opened. Only expiry removes producers.
 //! * An acknowledged batch is below the high watermark (`acks=all`) or below `written_end`
 //!   (`acks=1`).
 

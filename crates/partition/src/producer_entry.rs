@@ -74,6 +74,7 @@ impl ProducerEntry {
 
     /// The remembered batches of the current epoch, the oldest first.
     #[must_use]
+    #[inline]
     pub fn recent(&self) -> &[BatchSpan] {
         &self.recent[..usize::from(self.recent_len)]
     }

@@ -109,6 +109,21 @@ pub struct ProducerRow {
     pub current_txn_first_offset: Option<Offset>,
 }
 
+#[inline]
+fn newest_row(producer_id: ProducerId, entry: &ProducerEntry) -> ProducerRow {
+    let newest = entry.recent().last();
+    ProducerRow {
+        producer_id,
+        producer_epoch: entry.producer_epoch,
+        last_sequence: newest.map_or(Sequence::NONE, |span| span.last_sequence),
+        last_offset: newest.map_or(Offset(-1), |span| span.last_offset),
+        offset_delta: newest.map_or(0, |span| span.offset_delta),
+        timestamp: entry.last_timestamp,
+        coordinator_epoch: entry.coordinator_epoch,
+        current_txn_first_offset: entry.current_txn_first_offset,
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerState {
     /// Rising ids leave the nodes of a tree half empty. With boxes, that wastes little.
@@ -133,6 +148,9 @@ pub(crate) struct Undo {
 packed! { struct Undo { producer_id, before, began, completed } }
 
 impl ProducerState {
+    /// One step of expiry checks so many producers.
+    pub const EXPIRY_STEP: usize = 20_000;
+
     /// Reads a snapshot. All producers count as active at `now`.
     #[must_use]
     pub fn from_rows(now: Mono, rows: impl IntoIterator<Item = ProducerRow>) -> ProducerState {
@@ -185,10 +203,9 @@ impl ProducerState {
         for dropped in ended {
             kept[0].first_offset = kept[0].first_offset.min(dropped.first_offset);
         }
-        let producers = self.newest_rows().zip(self.producers.values());
-        let batches = producers.flat_map(|(newest, entry)| {
-            let recent = entry.recent();
-            let older = recent.iter().take(recent.len().saturating_sub(1));
+        let batches = self.producers().flat_map(|(id, entry)| {
+            let (newest, recent) = (newest_row(id, entry), entry.recent());
+            let older = recent[..recent.len().saturating_sub(1)].iter();
             let older = older.map(move |span| ProducerRow {
                 last_sequence: span.last_sequence,
                 last_offset: span.last_offset,
@@ -196,7 +213,7 @@ impl ProducerState {
                 timestamp: span.timestamp,
                 ..newest
             });
-            older.chain([newest])
+            older.chain(std::iter::once(newest))
         });
         (kept.into_iter().map(CompletedTransaction::to_row)).chain(batches)
     }
@@ -224,23 +241,11 @@ impl ProducerState {
 
     /// The newest row of each producer, for DescribeProducers.
     pub fn newest_rows(&self) -> impl Iterator<Item = ProducerRow> + Clone {
-        self.producers.iter().map(|(id, entry)| {
-            let newest = entry.last();
-            ProducerRow {
-                producer_id: *id,
-                producer_epoch: entry.producer_epoch,
-                last_sequence: entry.last_sequence(),
-                last_offset: newest.map_or(Offset(-1), |span| span.last_offset),
-                offset_delta: newest.map_or(0, |span| span.offset_delta),
-                timestamp: entry.last_timestamp,
-                coordinator_epoch: entry.coordinator_epoch,
-                current_txn_first_offset: entry.current_txn_first_offset,
-            }
-        })
+        self.producers().map(|(id, entry)| newest_row(id, entry))
     }
 
     /// The producers, sorted by id.
-    pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+    pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> + Clone {
         self.producers.iter().map(|(id, entry)| (*id, &**entry))
     }
 
@@ -479,15 +484,31 @@ impl ProducerState {
         }
     }
 
-    /// Removes producers that have been idle for `expiration_ms` and have no open transaction.
-    /// Returns their number.
-    pub(crate) fn expire(&mut self, now: Mono, expiration_ms: i64) -> usize {
-        let before = self.producers.len();
-        self.producers.retain(|_, entry| {
-            entry.current_txn_first_offset.is_some()
-                || now < entry.last_used.after_ms(expiration_ms)
-        });
-        before - self.producers.len()
+    /// Checks [`Self::EXPIRY_STEP`] producers, and removes those that have been idle for `after_ms` and
+    /// have no open transaction. Returns the end of their newest batch.
+    pub(crate) fn expire(&mut self, now: Mono, from: ProducerId, after_ms: i64) -> NextOffset {
+        let step = self.producers.range(from..).take(Self::EXPIRY_STEP);
+        let idle = step.filter(|(_, it)| now >= it.last_used.after_ms(after_ms));
+        let idle: Vec<_> = idle.map(|(id, _)| *id).collect();
+        let ends = idle
+            .into_iter()
+            .filter_map(|id| Some(self.forget(id)?.last()?.last_offset.next()));
+        ends.max().unwrap_or_default()
+    }
+
+    /// The first producer of the next step of expiry.
+    #[must_use]
+    pub fn step_after(&self, from: ProducerId) -> Option<ProducerId> {
+        let next = self.producers.range(from..).nth(Self::EXPIRY_STEP);
+        next.map(|(id, _)| *id)
+    }
+
+    /// Removes a producer, unless it has an open transaction.
+    pub(crate) fn forget(&mut self, id: ProducerId) -> Option<Box<ProducerEntry>> {
+        match self.producers.entry(id) {
+            Entry::Occupied(it) if it.get().current_txn_first_offset.is_none() => Some(it.remove()),
+            _ => None,
+        }
     }
 
     /// Panics if the fields are inconsistent.

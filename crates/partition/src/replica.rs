@@ -35,7 +35,6 @@ pub struct ReplicaConfig {
     pub partition: TopicPartition,
     pub durability: Durability,
     pub min_insync_replicas: i32,
-    pub producer_id_expiration_ms: i64,
 }
 
 /// The state of the log when it was opened.
@@ -99,6 +98,7 @@ pub struct Replica {
     pub(crate) log: LogState,
     pub(crate) waiting: Waiting,
     pub(crate) last_append: Option<LastAppend>,
+    pub(crate) expired_end: NextOffset,
 }
 
 impl Replica {
@@ -159,6 +159,7 @@ impl Replica {
             log,
             waiting: Waiting::default(),
             last_append: None,
+            expired_end: NextOffset(0),
         };
         replica.check();
         replica
@@ -215,11 +216,9 @@ impl Replica {
             Input::ConfigChanged {
                 durability,
                 min_insync_replicas,
-                producer_id_expiration_ms,
             } => {
                 self.config.durability = durability;
                 self.config.min_insync_replicas = min_insync_replicas;
-                self.config.producer_id_expiration_ms = producer_id_expiration_ms;
                 self.after_config_or_isr(out);
             }
             Input::FollowerFetched { follower, at } => self.follower_fetched(follower, at, out),
@@ -235,10 +234,13 @@ impl Replica {
                 let error = ErrorCode::REQUEST_TIMED_OUT;
                 self.waiting.refuse(token, error, out);
             }
-            Input::ExpireProducers => {
-                self.log
-                    .producers
-                    .expire(now, self.config.producer_id_expiration_ms);
+            Input::ExpireProducers { from, after_ms } => {
+                let end = self.log.producers.expire(now, from, after_ms);
+                self.expired_end = self.expired_end.max(end);
+            }
+            Input::CopiedExpired { producer_id } => {
+                self.log.producers.forget(producer_id);
+                self.expired_end = self.log_end;
             }
         }
         self.check();
@@ -526,6 +528,12 @@ impl Replica {
     #[must_use]
     pub fn epochs(&self) -> &EpochCache {
         &self.log.epochs
+    }
+
+    /// The end of the newest batch whose producer has expired. All batches before it are at least as old.
+    #[must_use]
+    pub fn expired_end(&self) -> NextOffset {
+        self.expired_end
     }
 
     #[must_use]

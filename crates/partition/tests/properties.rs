@@ -143,7 +143,6 @@ fn config() -> ReplicaConfig {
         },
         durability: Durability::Synced,
         min_insync_replicas: 2,
-        producer_id_expiration_ms: i64::MAX,
     }
 }
 
@@ -515,7 +514,6 @@ impl World {
                 self.step(Input::ConfigChanged {
                     durability,
                     min_insync_replicas: 2,
-                    producer_id_expiration_ms: i64::MAX,
                 });
             }
             Op::IoFailed => {

@@ -107,8 +107,9 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn checkpoint_bytes(&self, state: &LogState) -> usize {
         // An entry of the offset index has 8 bytes, one of the time index 12, and a tag 4.
+        // A producer has one to five rows.
         3 * self.segments.active().builder().index_bytes()
-            + producer_snapshot::ENTRY * state.producers.len()
+            + 3 * producer_snapshot::ENTRY * state.producers.len()
     }
 
     fn encode_checkpoint(&self, state: &LogState, block_crc: u32) -> Bytes {

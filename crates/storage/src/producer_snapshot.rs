@@ -21,19 +21,27 @@ pub fn encode(producers: impl Iterator<Item = ProducerRow> + Clone) -> Bytes {
     out.put_i16(VERSION);
     out.put_u32(0);
     out.put_i32(i32::try_from(count).expect("fewer producers than 2^31"));
-    for entry in producers {
-        out.put_i64(entry.producer_id.0);
-        out.put_i16(entry.producer_epoch.0);
-        out.put_i32(entry.last_sequence.0);
-        out.put_i64(entry.last_offset.0);
-        out.put_i32(entry.offset_delta);
-        out.put_i64(entry.timestamp.0);
-        out.put_i32(entry.coordinator_epoch);
-        out.put_i64(entry.current_txn_first_offset.map_or(-1, |first| first.0));
-    }
+    producers
+        .map(encode_row)
+        .for_each(|row| out.extend_from_slice(&row));
     let crc = records::crc32c(&out[HEAD..]);
     out[2..HEAD].copy_from_slice(&crc.to_be_bytes());
     out.freeze()
+}
+
+#[inline]
+fn encode_row(entry: ProducerRow) -> [u8; ENTRY] {
+    let mut row = [0; ENTRY];
+    let mut out = &mut row[..];
+    out.put_i64(entry.producer_id.0);
+    out.put_i16(entry.producer_epoch.0);
+    out.put_i32(entry.last_sequence.0);
+    out.put_i64(entry.last_offset.0);
+    out.put_i32(entry.offset_delta);
+    out.put_i64(entry.timestamp.0);
+    out.put_i32(entry.coordinator_epoch);
+    out.put_i64(entry.current_txn_first_offset.map_or(-1, |first| first.0));
+    row
 }
 
 /// Returns `None` if the content is damaged.

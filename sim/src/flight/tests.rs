@@ -36,7 +36,6 @@ impl Shard {
                 },
                 durability: Durability::Synced,
                 min_insync_replicas: 1,
-                producer_id_expiration_ms: 1_000,
             };
             let recovered = Recovered {
                 fence: Fence(index.into()),
@@ -182,7 +181,11 @@ fn the_first_step_with_other_effects_is_shown() {
 fn a_wrong_state_without_effects_is_found_at_the_next_recorded_state() {
     let mut shard = Shard::new();
     shard.append(0, 1);
-    shard.replicas[0].step(Mono(u64::MAX), Input::ExpireProducers, &mut Vec::new());
+    let expiry = Input::ExpireProducers {
+        from: types::ProducerId(0),
+        after_ms: 1_000,
+    };
+    shard.replicas[0].step(Mono(u64::MAX), expiry, &mut Vec::new());
     // Into the second half, and no further.
     while shard.file().len() < BYTES * 3 / 4 {
         shard.work(1, 1);

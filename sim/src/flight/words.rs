@@ -93,7 +93,11 @@ pub(super) fn input(input: &Input) -> String {
             batch(meta)
         ),
         Input::TimedOut { token } => format!("request {token} times out"),
-        Input::ExpireProducers => "idle producers expire".to_owned(),
+        Input::ExpireProducers { .. } => "idle producers expire".to_owned(),
+        Input::CopiedExpired { producer_id } => format!(
+            "the batch of producer {} has expired at the leader",
+            producer_id.0
+        ),
     }
 }
 

@@ -89,6 +89,8 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("OWN-searches/e", Harmless("it costs time only")),
     ("OWN-purge", Harmless("it costs time only")),
     ("OWN-purge/b", Harmless("it costs time only")),
+    ("OWN-producers", Harmless("it costs memory only")),
+    ("OWN-producers/b", Harmless("it costs time only")),
     ("OWN-retention-at-once", Harmless("it costs time only")),
     ("OWN-stall", Harmless("it costs time only")),
     ("OWN-stall/b", Harmless("it costs time only")),

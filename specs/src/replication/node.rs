@@ -100,13 +100,11 @@ impl State {
         let ReplicaConfig {
             durability,
             min_insync_replicas,
-            producer_id_expiration_ms,
             ..
         } = config(n, &metadata);
         let settings = || Input::ConfigChanged {
             durability,
             min_insync_replicas,
-            producer_id_expiration_ms,
         };
         // As in the broker: a lower min ISR counts only after the new role, a higher one before.
         let old = self.nodes[n].replica.config().min_insync_replicas;
@@ -459,7 +457,6 @@ fn config(n: usize, metadata: &Metadata) -> ReplicaConfig {
             metadata::Durability::Replicated => Durability::Replicated,
         },
         min_insync_replicas: metadata.rules.min_insync_replicas as i32,
-        producer_id_expiration_ms: i64::MAX,
     }
 }
 

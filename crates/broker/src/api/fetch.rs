@@ -335,6 +335,7 @@ impl<E: Env> Poll<E> {
                 high_watermark: answer.high_watermark.0,
                 last_stable_offset: answer.last_stable_offset.0,
                 log_start_offset: answer.log_start.0,
+                ottla_expired_end: answer.expired_end.0,
                 preferred_read_replica: answer.preferred_replica.map_or(-1, |id| id.0),
                 records: Some(Records::default()),
                 ..Default::default()

@@ -53,7 +53,6 @@ impl<E: Env> Shards<E> {
             cache_bytes: usize::try_from(settings.log_cache_bytes).unwrap_or(usize::MAX)
                 / config.shards.max(1),
             retention_check_ms: settings.log_retention_check_interval_ms,
-            producer_id_expiration_ms: i64::from(settings.producer_id_expiration_ms),
             decompressed_bytes_max: config.limits.decompressed_bytes_max,
             group: Arc::new(group_config(&image)),
             transactions: txn::TransactionConfig {

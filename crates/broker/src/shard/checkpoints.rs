@@ -8,11 +8,11 @@ use super::timers::{Alarm, Timer};
 use super::work::Work;
 use super::{Shard, Slot};
 
-/// After a crash, recovery reads about this much of a log at most, or more soon after a clean start.
-const DISTANCE_MAX: u32 = 64 << 20;
-/// A slow log gets a checkpoint after each check of retention, if it has grown by this much, and by
-/// some times the size of the checkpoint.
-const DISTANCE_MIN: u32 = 1 << 20;
+/// A busy log gets a checkpoint when it has grown by this much.
+const BUSY_DISTANCE: u32 = 64 << 20;
+/// A slow log gets one after each check of retention, if it has grown by this much.
+const SLOW_DISTANCE: u32 = 1 << 20;
+/// Both must also have grown by so many times the size of the checkpoint.
 const GROWTH_MIN: usize = 8;
 /// A checkpoint can have megabytes, so the slow logs of a shard take turns.
 const PAUSE_MS: i64 = 100;
@@ -39,12 +39,8 @@ impl<E: Env> Shard<E> {
             let Some(Slot::Open(hosted)) = self.slots.get_mut(&id) else {
                 continue;
             };
-            let Partition {
-                driver, replica, ..
-            } = &hosted.partition;
-            let growth = GROWTH_MIN * driver.log.checkpoint_bytes(replica.log_state());
-            let distance = growth.clamp(DISTANCE_MIN as usize, DISTANCE_MAX as usize);
-            if hosted.partition.checkpoint(distance as u32) {
+            let distance = hosted.partition.checkpoint_distance(SLOW_DISTANCE);
+            if hosted.partition.checkpoint(distance) {
                 self.work.dirty.push(id);
                 let next = Some(now.after_ms(PAUSE_MS));
                 return self.work.timers.set(alarm, next, Timer::Checkpoint);
@@ -57,11 +53,25 @@ impl<E: Env> Partition<E> {
     /// Called after each disk operation.
     pub fn checkpoint_if_far(&mut self, work: &Work<E>) {
         let is_early = work.env.buggify("early checkpoint");
-        let distance = if is_early { 0 } else { DISTANCE_MAX };
+        let distance = if is_early {
+            0
+        } else {
+            self.checkpoint_distance(BUSY_DISTANCE)
+        };
         // Otherwise the first write after a restart would cause one in each large log.
         if !self.driver.log.is_near_clean_start(distance) {
             self.checkpoint(distance);
         }
+    }
+
+    fn checkpoint_distance(&self, least: u32) -> u32 {
+        let growth = GROWTH_MIN * self.driver.log.checkpoint_bytes(self.replica.log_state());
+        let most = if types::mutant!("OWN-producers/b") {
+            BUSY_DISTANCE
+        } else {
+            u32::MAX
+        };
+        growth.clamp(least as usize, most as usize) as u32
     }
 
     /// Returns whether the last one was at least `distance` bytes back, and a new one is noted.

@@ -199,9 +199,10 @@ impl<E: Env> Partition<E> {
             throttle.charge(work.now().mono, records.len(), rate);
         }
         let (was_cut, end, bytes) = (self.cut.is_some(), self.replica.log_end(), records.len());
+        let expired_end = NextOffset(data.ottla_expired_end);
         let result = leader_answer(&data).and_then(|answer| match self.condition.is_damaged() {
             true => self.trial_answered(asked, answer, records),
-            false => self.copy(work, asked, answer, records),
+            false => self.copy(work, asked, answer, records, expired_end),
         });
         if result.is_ok() {
             (self.following).answered(self.replica.log_end().0 < data.high_watermark);
@@ -254,6 +255,7 @@ impl<E: Env> Partition<E> {
         asked: FetchPosition,
         answer: LeaderAnswer,
         records: Bytes,
+        expired_end: NextOffset,
     ) -> Result<(), ErrorCode> {
         self.step(work, Input::LeaderAnswered { asked, answer }, None);
         if !matches!(answer, LeaderAnswer::Agreed(_)) {
@@ -270,11 +272,13 @@ impl<E: Env> Partition<E> {
             let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch));
             let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
             let (bytes, header) = (batch.bytes(), batch.header());
+            let batch = batch_meta::of_batch(header, bytes);
+            let is_transactional = batch.transactional;
             let input = Input::Replicate {
                 at,
                 leader_epoch: header.leader_epoch,
                 base_offset: header.base_offset,
-                batch: batch_meta::of_batch(header, bytes),
+                batch,
             };
             let before = self.replica.log_end();
             self.step(work, input, Some((bytes, header)));
@@ -282,6 +286,12 @@ impl<E: Env> Partition<E> {
             if at.log_end == before {
                 sometimes!(Common: "a follower's log does not take a fetched batch");
                 return self.cut.map(drop).ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
+            }
+            // Otherwise a new replica would remember each producer in the log for another day.
+            // A transactional one stays: a later marker would bring it back without its sequence.
+            if at.log_end <= expired_end && !is_transactional {
+                let producer_id = header.producer_id;
+                self.step(work, Input::CopiedExpired { producer_id }, None);
             }
             if work.env.buggify("copy a part of the answer") {
                 break;

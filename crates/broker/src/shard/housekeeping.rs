@@ -3,7 +3,8 @@
 use std::ops::Bound;
 
 use env::Env;
-use partition::{Durability, Input};
+use partition::{Durability, Input, ProducerState};
+use types::{ProducerId, TopicPartition};
 
 use super::partition::Partition;
 use super::timers::Timer;
@@ -13,30 +14,54 @@ use super::{Shard, Slot};
 /// Each replica needs several syncs to move the start of its log, and the syncs of producers wait
 /// behind them. So the logs of a shard take turns.
 const RETENTION_PAUSE_MS: i64 = 20;
-/// So many producers are checked for expiry before such a pause.
-const PRODUCERS_MAX: usize = 20_000;
 /// The smallest segment that [`Partition::roll_for_compaction`] closes.
 const INTERNAL_SEGMENT_BYTES_MIN: u64 = 8 << 20;
+
+/// Where the check goes on after a pause.
+pub(super) struct Progress {
+    partition: Bound<TopicPartition>,
+    producer: Option<ProducerId>,
+}
+
+impl Default for Progress {
+    fn default() -> Progress {
+        Progress {
+            partition: Bound::Unbounded,
+            producer: None,
+        }
+    }
+}
 
 impl<E: Env> Shard<E> {
     /// Checks the partitions, up to the next one that deletes or closes segments, or up to many producers.
     pub(super) fn keep_house(&mut self) {
         let now = self.work.now().mono;
-        let after = self
-            .cleaned_up
-            .take()
-            .map_or(Bound::Unbounded, Bound::Excluded);
+        let Progress {
+            partition,
+            producer: from,
+        } = std::mem::take(&mut self.housekeeping);
         let mut producers = 0;
-        for (id, slot) in self.slots.range_mut((after, Bound::Unbounded)) {
+        for (id, slot) in self.slots.range_mut((partition, Bound::Unbounded)) {
+            let from = from.filter(|_| partition == Bound::Included(*id));
             let Slot::Open(hosted) = slot else { continue };
             producers += hosted.partition.replica.producers().len();
-            if (hosted.partition.clean_up(&mut self.work) || producers >= PRODUCERS_MAX)
+            let producer = hosted.partition.expire_producers(&mut self.work, from);
+            let partition = if producer.is_some() {
+                Bound::Included(*id)
+            } else if (hosted.partition.clean_up(&mut self.work)
+                || producers >= ProducerState::EXPIRY_STEP)
                 && !types::mutant!("OWN-retention-at-once")
             {
-                self.cleaned_up = Some(*id);
-                let next = now.after_ms(RETENTION_PAUSE_MS);
-                return self.work.timers.add(next, Timer::Housekeeping);
-            }
+                Bound::Excluded(*id)
+            } else {
+                continue;
+            };
+            self.housekeeping = Progress {
+                partition,
+                producer,
+            };
+            let next = now.after_ms(RETENTION_PAUSE_MS);
+            return self.work.timers.add(next, Timer::Housekeeping);
         }
         self.tails.retain(|id| self.slots.contains_key(id));
         self.begin_checkpoints();
@@ -46,11 +71,24 @@ impl<E: Env> Shard<E> {
 }
 
 impl<E: Env> Partition<E> {
-    /// Deletes old segments, closes a segment that is too old, and removes expired producers.
+    /// Checks a part of the producers. Returns the first one of the next part.
+    fn expire_producers(
+        &mut self,
+        work: &mut Work<E>,
+        from: Option<ProducerId>,
+    ) -> Option<ProducerId> {
+        let image = work.config.replication.image();
+        let after_ms = image.broker_config().producer_id_expiration_ms.into();
+        let from = from.unwrap_or(ProducerId(0));
+        let next = self.replica.producers().step_after(from);
+        self.step(work, Input::ExpireProducers { from, after_ms }, None);
+        next
+    }
+
+    /// Deletes old segments, and closes a segment that is too old.
     /// Returns whether it deletes or closes segments.
     fn clean_up(&mut self, work: &mut Work<E>) -> bool {
         let now = work.now();
-        self.step(work, Input::ExpireProducers, None);
         self.demand = self.demand.older();
         if self.driver.log.save_rebuilt_indexes() {
             work.dirty.push(self.id);

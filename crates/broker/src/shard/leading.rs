@@ -136,6 +136,9 @@ impl<E: Env> Partition<E> {
             answer = self.read_large_batch(wanted, budget).unwrap_or(answer);
         }
         answer.is_catch_up = is_catch_up;
+        if wanted.offset.is_before(self.replica.expired_end()) && !types::mutant!("OWN-producers") {
+            answer.expired_end = self.replica.expired_end();
+        }
         // An empty follower starts anew only when it gets a batch.
         let may_restart = match answer.error {
             ErrorCode::NONE => answer.plan.is_some() || wanted.last_fetched_epoch.is_some(),

@@ -230,6 +230,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub preferred_replica: Option<BrokerId>,
     /// For a follower that may have to start anew.
     pub producers: Vec<partition::ProducerRow>,
+    /// The leader's `expired_end` if a follower copies batches before it, and otherwise 0.
+    pub expired_end: NextOffset,
     /// Whether the reader needs this answer at once, even without records.
     pub has_news: bool,
     /// The error does not end the wait of the fetch. Java's consumer would ask again without a pause.
@@ -368,6 +370,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             diverging: None,
             preferred_replica: None,
             producers: Vec::new(),
+            expired_end: NextOffset(0),
             has_news: false,
             is_lasting_error: false,
             is_catch_up: false,

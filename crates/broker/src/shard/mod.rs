@@ -101,7 +101,6 @@ pub(crate) struct ShardConfig {
     /// The share of one shard in `ottla.log.cache.bytes`.
     pub cache_bytes: usize,
     pub retention_check_ms: i64,
-    pub producer_id_expiration_ms: i64,
     pub decompressed_bytes_max: usize,
     pub group: Arc<group::GroupConfig>,
     pub transactions: txn::TransactionConfig,
@@ -132,8 +131,7 @@ pub(crate) struct Shard<E: Env> {
     check_alarm: Alarm,
     /// The last partition that was told to close unused files.
     asked_to_close: Option<TopicPartition>,
-    /// The partition after which the running check of retention goes on.
-    cleaned_up: Option<TopicPartition>,
+    housekeeping: housekeeping::Progress,
     compactions: Compactions,
     checkpoints: Checkpoints,
     tails: Tails,
@@ -166,7 +164,7 @@ impl<E: Env> Shard<E> {
             fetch_alarm: Alarm::default(),
             check_alarm: Alarm::default(),
             asked_to_close: None,
-            cleaned_up: None,
+            housekeeping: housekeeping::Progress::default(),
             compactions: Compactions::default(),
             checkpoints: Checkpoints::default(),
         }

@@ -77,7 +77,6 @@ impl<E: Env> Partition<E> {
             partition: install.partition,
             durability: policy::durability(&install.config),
             min_insync_replicas: install.config.min_insync_replicas,
-            producer_id_expiration_ms: work.config.producer_id_expiration_ms,
         };
         let fence = open.recovered.fence;
         let replica = Replica::new(config, open.recovered);
@@ -192,7 +191,6 @@ impl<E: Env> Partition<E> {
         let input = Input::ConfigChanged {
             durability: policy::durability(&config),
             min_insync_replicas: config.min_insync_replicas,
-            producer_id_expiration_ms: work.config.producer_id_expiration_ms,
         };
         self.config = config;
         self.step(work, input, None);

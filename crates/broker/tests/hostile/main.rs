@@ -32,6 +32,7 @@ mod large_requests;
 mod log_dirs;
 mod logins;
 mod many_files;
+mod many_producers;
 mod many_rules;
 mod memory;
 mod monitors;

@@ -109,6 +109,8 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-throttle/f", crate::followers::a_fetch_goes_on_when_the_throttle_opens),
     ("WIR-patience", crate::patience::a_client_may_pause_for_ten_minutes),
     ("WIR-patience/b", crate::patience::it_may_not_keep_a_slot_or_memory_that_is_scarce),
+    ("OWN-producers", crate::many_producers::new_replicas_remember_only_the_producers_that_have_not_expired),
+    ("OWN-producers/b", crate::many_producers::a_large_checkpoint_needs_more_records),
     ("MOV-hung/b", crate::log_dirs::a_leader_makes_way_if_its_move_hangs),
     ("OWN-hung-disk/dirs", crate::hung_disks::a_stall_of_all_directories_moves_the_leaders_of_one_broker_at_most),
     ("OWN-hung-disk/deaf", crate::hung_disks::a_stall_of_all_directories_moves_the_leaders_of_one_broker_at_most),

@@ -46,12 +46,13 @@ packed! { enum Input {
     9 IoFailed { fence, reason },
     10 DeleteRecords { token, before },
     11 LogStartMoved { fence, to },
-    12 ConfigChanged { durability, min_insync_replicas, producer_id_expiration_ms },
+    12 ConfigChanged { durability, min_insync_replicas },
     13 FollowerFetched { follower, at },
     14 LeaderAnswered { asked, answer },
     15 Replicate { at, leader_epoch, base_offset, batch },
     16 TimedOut { token },
-    17 ExpireProducers,
+    17 ExpireProducers { from, after_ms },
+    18 CopiedExpired { producer_id },
 } }
 packed! { struct BatchMeta {
     last_offset_delta, producer_id, producer_epoch, base_sequence, transactional, control,
@@ -94,10 +95,10 @@ packed! { enum OfflineReason {
 packed! { struct Replica {
     config, fence, role, leader_epoch, partition_epoch, epoch_start, in_sync, agreed, log_start,
     log_start_asked, log_end, written_end, durable_end, high_watermark, acknowledged, log, waiting,
-    last_append
+    last_append, expired_end
 } }
 packed! { struct ReplicaConfig {
-    me, partition, durability, min_insync_replicas, producer_id_expiration_ms
+    me, partition, durability, min_insync_replicas
 } }
 packed! { enum Role { 0 Idle, 1 Leader, 2 Follower { leader }, 3 Cutting, 4 Offline { reason }, } }
 packed! { struct InSync {

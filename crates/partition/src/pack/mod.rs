@@ -11,7 +11,7 @@ mod layouts;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Raise this when a list of fields changes. No other format can be read.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 
 pub trait Pack: Sized {
     fn pack(&self, out: &mut Vec<u8>);

@@ -165,7 +165,6 @@ fn config(args: &Args<'_>) -> ReplicaConfig {
         },
         durability: durability(args),
         min_insync_replicas: args.or("min", 1) as i32,
-        producer_id_expiration_ms: args.or("expiration", 1000),
     }
 }
 
@@ -326,7 +325,6 @@ fn input(command: &str, args: &Args<'_>) -> Input {
         "config" => Input::ConfigChanged {
             durability: durability(args),
             min_insync_replicas: args.or("min", 1) as i32,
-            producer_id_expiration_ms: args.or("expiration", 1000),
         },
         "fetched" => Input::FollowerFetched {
             follower: Follower {
@@ -350,7 +348,10 @@ fn input(command: &str, args: &Args<'_>) -> Input {
             batch: batch(args),
         },
         "timed-out" => Input::TimedOut { token },
-        "expire" => Input::ExpireProducers,
+        "expire" => Input::ExpireProducers {
+            from: ProducerId(0),
+            after_ms: 1000,
+        },
         _ => panic!("no such command: {}", args.line),
     }
 }

@@ -174,6 +174,8 @@ pub struct PartitionData {
     pub snapshot_id: SnapshotId,
     /// `bytes`, in versions 18+; tag 10000; left out of versions that lack it.
     pub ottla_producers: Bytes,
+    /// `int64`, in versions 18+; tag 10001; left out of versions that lack it.
+    pub ottla_expired_end: i64,
     /// `[]AbortedTransaction`, in versions 4+; may be null; left out of versions that lack it.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// `int32`, in versions 11+; brokerId.
@@ -194,6 +196,7 @@ impl Default for PartitionData {
             current_leader: LeaderIdAndEpoch::default(),
             snapshot_id: SnapshotId::default(),
             ottla_producers: Bytes::new(),
+            ottla_expired_end: 0,
             aborted_transactions: Some(Vec::new()),
             preferred_read_replica: -1,
             records: None,
@@ -213,6 +216,7 @@ impl PartitionData {
         let mut current_leader = LeaderIdAndEpoch::default();
         let mut snapshot_id = SnapshotId::default();
         let mut ottla_producers = Bytes::new();
+        let mut ottla_expired_end = 0;
         let aborted_transactions =
             r.opt_structs(flexible, true, 16, version, AbortedTransaction::decode)?;
         let preferred_read_replica = if version >= 11 { r.i32()? } else { -1 };
@@ -225,6 +229,7 @@ impl PartitionData {
                     1 => current_leader = LeaderIdAndEpoch::decode(r, version)?,
                     2 => snapshot_id = SnapshotId::decode(r, version)?,
                     10000 if version == 18 => ottla_producers = r.bytes(true)?,
+                    10001 if version == 18 => ottla_expired_end = r.i64()?,
                     _ => r.skip_tag(),
                 }
             }
@@ -239,6 +244,7 @@ impl PartitionData {
             current_leader,
             snapshot_id,
             ottla_producers,
+            ottla_expired_end,
             aborted_transactions,
             preferred_read_replica,
             records,
@@ -294,11 +300,13 @@ impl PartitionData {
             let has_current_leader = self.current_leader != LeaderIdAndEpoch::default();
             let has_snapshot_id = self.snapshot_id != SnapshotId::default();
             let has_ottla_producers = version == 18 && !self.ottla_producers.is_empty();
+            let has_ottla_expired_end = version == 18 && self.ottla_expired_end != 0;
             w.uvarint(
                 u32::from(has_diverging_epoch)
                     + u32::from(has_current_leader)
                     + u32::from(has_snapshot_id)
-                    + u32::from(has_ottla_producers),
+                    + u32::from(has_ottla_producers)
+                    + u32::from(has_ottla_expired_end),
             );
             if has_diverging_epoch {
                 let mark = w.begin_tag(0);
@@ -318,6 +326,11 @@ impl PartitionData {
             if has_ottla_producers {
                 let mark = w.begin_tag(10000);
                 w.bytes(&self.ottla_producers, true)?;
+                w.end_tag(mark)?;
+            }
+            if has_ottla_expired_end {
+                let mark = w.begin_tag(10001);
+                w.i64(self.ottla_expired_end);
                 w.end_tag(mark)?;
             }
         }

@@ -3,7 +3,7 @@
 use super::prelude::*;
 
 keys! {
-    "producer.id.expiration.ms" Int "86400000" [AtLeast(1)] Low ReadOnly
+    "producer.id.expiration.ms" Int "86400000" [AtLeast(1)] Low ClusterWide
         "How long the broker remembers a producer that sends nothing." Implemented;
     hidden "producer.id.expiration.check.interval.ms" Int "600000" [AtLeast(1)] Low ReadOnly
         "How often the broker looks for producers to forget." NoEffect("Ottla looks for them when it looks for old segments.");
