@@ -12,44 +12,59 @@ use env::Seen;
 
 use crate::seed::Mixer;
 
+/// Where the run on a thread is.
+struct Current {
+    moment: Cell<(u64, u64)>,
+    node: Cell<u32>,
+    is_polling: Cell<bool>,
+}
+
 thread_local! {
-    /// For the run on this thread.
-    static MOMENT: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
-    static NODE: Cell<u32> = const { Cell::new(0) };
-    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
+    // Each poll sets all fields, and the profile `sim` does not inline an access to a thread-local.
+    static CURRENT: Current = const {
+        Current {
+            moment: Cell::new((0, 0)),
+            node: Cell::new(0),
+            is_polling: Cell::new(false),
+        }
+    };
 }
 
 /// The simulated time in nanoseconds and the number of the next event, in the run on this thread.
 /// For the logs of nodes.
 #[must_use]
 pub fn moment() -> (u64, u64) {
-    MOMENT.get()
+    CURRENT.with(|it| it.moment.get())
 }
 
 /// The index of the node that was polled last, in the run on this thread.
 #[must_use]
 pub fn polled_node() -> usize {
-    NODE.get() as usize
+    CURRENT.with(|it| it.node.get()) as usize
 }
 
 /// The simulated time and the index of the node, while a task is polled or its events are observed.
 #[must_use]
 pub fn current_poll() -> Option<(u64, usize)> {
-    IS_POLLING.get().then(|| (moment().0, polled_node()))
+    CURRENT
+        .with(|it| it.is_polling.get())
+        .then(|| (moment().0, polled_node()))
 }
 
 /// Called when a poll and the observation of its events are over.
 #[inline]
 pub(crate) fn end_moment() {
-    IS_POLLING.set(false);
+    CURRENT.with(|it| it.is_polling.set(false));
 }
 
 /// Called before a task is polled.
 #[inline]
 pub(crate) fn begin_moment(now: u64, ordinal: u64, node: u32) {
-    IS_POLLING.set(true);
-    NODE.set(node);
-    MOMENT.set((now, ordinal));
+    CURRENT.with(|it| {
+        it.is_polling.set(true);
+        it.node.set(node);
+        it.moment.set((now, ordinal));
+    });
 }
 
 /// An event of a run.
@@ -170,7 +185,7 @@ impl Trace {
 
     #[cold]
     fn text(&mut self, now: u64, node: &str, event: Event) {
-        MOMENT.set((now, self.events + 1));
+        CURRENT.with(|it| it.moment.set((now, self.events + 1)));
         let wanted = self
             .options
             .lines

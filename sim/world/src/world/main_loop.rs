@@ -325,7 +325,9 @@ impl World {
             });
         }
         self.check_limits(node, name)?;
-        self.tell_observers(tapped)?;
+        if !tapped.is_empty() {
+            self.tell_observers(tapped)?;
+        }
         if main_ended {
             self.stop(NodeId(node), Stop::Exited, Rule::Drawn);
         }
