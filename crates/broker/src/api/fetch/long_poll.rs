@@ -123,14 +123,7 @@ impl<E: Env> Poll<E> {
             let opens = self.throttled_until(&answers);
             let news = async {
                 pause(&self.context.env, pause_ms).await;
-                match opens {
-                    None => waiter.arrived.notified().await,
-                    // The box keeps the future of a consumer small.
-                    Some(_) => {
-                        let opened = until(&self.context.env, opens);
-                        Box::pin(race(waiter.arrived.notified(), opened)).await;
-                    }
-                }
+                race(waiter.arrived.notified(), until(&self.context.env, opens)).await;
             };
             // News come last. They can arrive without a pause, and without records for this reader.
             let woken = race3(&mut superseded, enough, news).await;
