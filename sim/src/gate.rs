@@ -11,6 +11,7 @@ use clap::Args;
 use crate::TraceOptions;
 use crate::campaign::{Campaign, Report, merge, run_with};
 use crate::cli::{SimError, read_scenario};
+use crate::faults::Fault;
 use crate::known::Known;
 use crate::range::in_threads;
 use crate::run::run_scenario;
@@ -43,7 +44,8 @@ pub struct Gate {
 pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
     let known =
         Known::read(&args.known).map_err(|error| SimError::File(args.known.clone(), error))?;
-    let (replayed, kept_pass) = replay_kept(&args.kept, &known)?;
+    let mut report = Report::default();
+    let (replayed, kept_pass) = replay_kept(&args.kept, &known, &mut report)?;
     if !kept_pass {
         return Ok((replayed, false));
     }
@@ -52,7 +54,7 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
         shrink: true,
         ..Campaign::new(0, args.seeds)
     };
-    let mut report = in_threads(&campaign, args.threads);
+    merge(&mut report, in_threads(&campaign, args.threads));
     for seed in known.seeds().filter(|seed| *seed >= args.seeds) {
         merge(&mut report, run_with(&Campaign::new(seed, 1), |_| {}));
     }
@@ -72,8 +74,9 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
     Ok((text + &replayed + &verdict, is_good))
 }
 
-/// Returns the result as text, and whether only known bugs showed.
-fn replay_kept(dir: &Path, known: &Known) -> Result<(String, bool), SimError> {
+/// Returns the result as text, and whether only known bugs showed. Their faults count in `report`: a story
+/// has only a few of the first seeds, and each new story gives it others.
+fn replay_kept(dir: &Path, known: &Known, report: &mut Report) -> Result<(String, bool), SimError> {
     let listed: std::io::Result<Vec<PathBuf>> =
         std::fs::read_dir(dir).and_then(|all| all.map(|it| Ok(it?.path())).collect());
     let mut files = listed.map_err(|error| SimError::File(dir.to_owned(), error))?;
@@ -90,6 +93,11 @@ fn replay_kept(dir: &Path, known: &Known) -> Result<(String, bool), SimError> {
     for file in &files {
         let scenario = read_scenario(file)?;
         let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
+        for fault in Fault::effects() {
+            if let Some(times) = outcome.exercised.get(fault) {
+                *report.exercised.entry(fault.to_owned()).or_default() += times;
+            }
+        }
         if let Some(violation) = outcome.failure.map(|it| it.violation)
             && known.bug(scenario.seed, violation.invariant).is_none()
         {

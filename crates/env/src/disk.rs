@@ -177,6 +177,15 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// more.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static;
 
+    /// Runs `work`, which encodes or decodes a large file in `dir`. If the disk has threads, one of them does it.
+    fn compute<T: Send + 'static>(
+        &self,
+        _dir: &Path,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
+        async { work() }
+    }
+
     /// Memory to write from. `len` is a power of two, and at least [`OpenMode::ALIGNMENT`].
     fn write_buffer(&self, len: usize) -> DiskBuffer {
         DiskBuffer::new(AlignedBuf::zeroed(len))

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use protocol::Str;
 use security::Principal;
 use security::acl::{Acl, Filter, Pattern, Resource, WILDCARD};
-use types::Uuid;
+use types::{SharedMap, Uuid};
 
-use crate::{Image, SharedMap};
+use crate::Image;
 
 /// Walking so many rules is no slower than searching them.
 const SHORT_LIST_MAX: usize = 8;

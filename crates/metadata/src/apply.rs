@@ -6,14 +6,13 @@ use protocol::{
     BrokerRegistrationChangeRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
     PartitionRecord, RegisterBrokerRecord, Str,
 };
-use types::{BrokerId, Uuid};
+use types::{BrokerId, SharedMap, Uuid};
 
 use crate::broker::BrokerRegistration;
 use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::controller::ControllerRegistration;
 use crate::image::Image;
 use crate::names;
-use crate::shared_map::SharedMap;
 use crate::topic::{PartitionRegistration, TopicImage};
 
 /// A record contradicts the image, or this version does not know it. The image is unchanged. The

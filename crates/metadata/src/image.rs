@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::Str;
-use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, TopicPartition, Uuid};
+use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, SharedMap, TopicPartition, Uuid};
 
 use crate::broker::BrokerRegistration;
 use crate::configs::broker::BrokerConfig;
@@ -15,7 +15,6 @@ use crate::configs::{AGREED_KEYS, Value};
 use crate::controller::ControllerRegistration;
 use crate::names;
 use crate::security_image::SecurityImage;
-use crate::shared_map::SharedMap;
 use crate::topic::{PartitionRegistration, TopicImage};
 use crate::transaction::Transaction;
 

@@ -31,7 +31,6 @@ mod delta;
 mod image;
 mod registration;
 mod security_image;
-mod shared_map;
 mod snapshot;
 mod transaction;
 
@@ -48,5 +47,4 @@ pub use delta::{Delta, ReplicaChange};
 pub use image::Image;
 pub use registration::FeatureRange;
 pub use security_image::{SecurityImage, quota_record};
-pub use shared_map::SharedMap;
 pub use topic::{LeaderRecoveryState, PartitionRegistration, TopicImage};

@@ -8,8 +8,9 @@ use security::acl::{Acl, Permission};
 use security::delegation::Token;
 use security::quota::{Entity, Kind, Rate};
 use security::sasl::scram::{Credential, Hash};
+use types::SharedMap;
 
-use crate::{Acls, ImageError, SharedMap};
+use crate::{Acls, ImageError};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityImage {

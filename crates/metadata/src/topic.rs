@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use protocol::{PartitionChangeRecord, PartitionRecord, Str};
-use types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicPartition, Uuid};
+use types::{
+    BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, SharedMap, TopicPartition, Uuid,
+};
 
 use crate::configs::topic::TopicConfig;
 use crate::names;
-use crate::shared_map::SharedMap;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {

@@ -120,6 +120,6 @@ pub enum Input {
     TimedOut { token: u64 },
     /// One step of the search for producers that have been idle for `after_ms`.
     ExpireProducers { from: ProducerId, after_ms: i64 },
-    /// The last batch is of this producer, and before the leader's [`expired_end`](crate::Replica::expired_end).
-    CopiedExpired { producer_id: ProducerId },
+    /// This is the last batch, and it is before the leader's [`expired_end`](crate::Replica::expired_end).
+    CopiedExpired { batch: BatchMeta },
 }

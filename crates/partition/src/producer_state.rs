@@ -6,11 +6,10 @@
 //! Source: Kafka's `ProducerStateManager` and `ProducerAppendInfo`; KIP-98, KIP-360.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use types::{
-    ErrorCode, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant,
-    sometimes,
+    ErrorCode, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, SharedMap,
+    TimestampMs, mutant, sometimes,
 };
 
 use crate::batch::{BatchMeta, Control, Marker, Origin};
@@ -124,17 +123,19 @@ fn newest_row(producer_id: ProducerId, entry: &ProducerEntry) -> ProducerRow {
     }
 }
 
+/// A clone copies only the open transactions, so long work can get one and run on another thread.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerState {
-    /// Rising ids leave the nodes of a tree half empty. With boxes, that wastes little.
-    producers: BTreeMap<ProducerId, Box<ProducerEntry>>,
+    producers: SharedMap<ProducerId, ProducerEntry>,
+    /// No producer counts as idle before this time.
+    all_heard_at: Mono,
     /// Open transactions by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
-    /// Transactions by first offset, if their marker is not committed yet.
-    unreplicated: BTreeMap<Offset, CompletedTransaction>,
+    /// Transactions by first offset, if their marker is not committed yet. A replay can leave many.
+    unreplicated: SharedMap<Offset, CompletedTransaction>,
 }
 
-packed! { struct ProducerState { producers, ongoing, unreplicated } }
+packed! { struct ProducerState { producers, all_heard_at, ongoing, unreplicated } }
 
 /// How to undo an `apply`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -160,10 +161,8 @@ impl ProducerState {
                 state.unreplicated.insert(ended.first_offset, ended);
                 continue;
             }
-            let entry = state
-                .producers
-                .entry(row.producer_id)
-                .or_insert_with(|| Box::new(ProducerEntry::new(now)));
+            let known = state.producer(row.producer_id).copied();
+            let mut entry = known.unwrap_or(ProducerEntry::new(now));
             entry.enter_epoch(row.producer_epoch);
             if row.last_sequence != Sequence::NONE && row.offset_delta >= 0 {
                 entry.push(BatchSpan {
@@ -176,8 +175,9 @@ impl ProducerState {
             entry.last_timestamp = row.timestamp;
             entry.coordinator_epoch = row.coordinator_epoch;
             entry.current_txn_first_offset = row.current_txn_first_offset;
+            state.producers.insert(row.producer_id, entry);
         }
-        for (id, entry) in &state.producers {
+        for (id, entry) in state.producers.iter() {
             if let Some(first) = entry.current_txn_first_offset {
                 state.ongoing.insert(first, *id);
             }
@@ -187,9 +187,7 @@ impl ProducerState {
 
     /// Sets the last activity of all producers to `now`, because it is unknown after a restart.
     pub fn heard_of_all(&mut self, now: Mono) {
-        for entry in self.producers.values_mut() {
-            entry.last_used = now;
-        }
+        self.all_heard_at = now;
     }
 
     /// Writes a snapshot. Unlike Kafka's, it has the transactions whose marker is not committed.
@@ -221,9 +219,21 @@ impl ProducerState {
     /// The newest `rows_max` remembered batches before `start`, the oldest first. The rows say nothing
     /// about transactions and markers, because those can depend on records that are not committed.
     pub(crate) fn rows_before(&self, start: Offset, rows_max: usize) -> Vec<ProducerRow> {
-        let mut rows = Vec::new();
-        for (producer_id, entry) in self.producers() {
-            let deleted = entry.recent().iter().filter(|it| it.last_offset < start);
+        let keep_newest = |rows: &mut Vec<ProducerRow>| {
+            rows.sort_unstable_by_key(|row| row.last_offset);
+            rows.drain(..rows.len().saturating_sub(rows_max));
+        };
+        let (mut rows, mut wanted) = (Vec::new(), Offset(i64::MIN)..start);
+        // High ids have most of the new batches, so the others are skipped.
+        for (&producer_id, entry) in self.producers.iter().rev() {
+            if rows.len() > 2 * rows_max {
+                keep_newest(&mut rows);
+                wanted.start = rows.first().map_or(start, |row| row.last_offset);
+            }
+            let deleted = entry
+                .recent()
+                .iter()
+                .filter(|it| wanted.contains(&it.last_offset));
             rows.extend(deleted.map(|span| ProducerRow {
                 producer_id,
                 producer_epoch: entry.producer_epoch,
@@ -235,8 +245,8 @@ impl ProducerState {
                 current_txn_first_offset: None,
             }));
         }
-        rows.sort_unstable_by_key(|row| row.last_offset);
-        rows.split_off(rows.len().saturating_sub(rows_max))
+        keep_newest(&mut rows);
+        rows
     }
 
     /// The newest row of each producer, for DescribeProducers.
@@ -246,12 +256,12 @@ impl ProducerState {
 
     /// The producers, sorted by id.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> + Clone {
-        self.producers.iter().map(|(id, entry)| (*id, &**entry))
+        self.producers.iter().map(|(id, entry)| (*id, entry))
     }
 
     #[must_use]
     pub fn producer(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        self.producers.get(&id).map(Box::as_ref)
+        self.producers.get(&id)
     }
 
     #[must_use]
@@ -351,10 +361,8 @@ impl ProducerState {
         if !batch.has_producer() || batch.control == Some(Control::Other) {
             return None;
         }
-        let (before, entry) = match self.producers.entry(batch.producer_id) {
-            Entry::Occupied(known) => (Some(**known.get()), known.into_mut()),
-            Entry::Vacant(place) => (None, place.insert(Box::new(ProducerEntry::new(now)))),
-        };
+        let before = self.producer(batch.producer_id).copied();
+        let mut entry = before.unwrap_or(ProducerEntry::new(now));
         let mut undo = Undo {
             producer_id: batch.producer_id,
             before,
@@ -410,6 +418,7 @@ impl ProducerState {
                 }
             }
         }
+        self.producers.insert(batch.producer_id, entry);
         Some((undo, undo.completed))
     }
 
@@ -422,12 +431,8 @@ impl ProducerState {
     ) -> Option<AbortedTransaction> {
         let (undo, completed) = self.apply(Mono::default(), batch, base_offset)?;
         let aborted = completed.and_then(|txn| self.aborted(txn));
-        self.unreplicated.clear();
-        if let Entry::Occupied(entry) = self.producers.entry(undo.producer_id)
-            && entry.get().current_txn_first_offset.is_none()
-        {
-            entry.remove();
-        }
+        self.unreplicated.retain(|_| false);
+        self.forget(undo.producer_id);
         aborted
     }
 
@@ -446,7 +451,7 @@ impl ProducerState {
     /// Undoes the last `apply`.
     pub(crate) fn take_back(&mut self, undo: Undo) {
         match undo.before {
-            Some(entry) => self.producers.insert(undo.producer_id, Box::new(entry)),
+            Some(entry) => self.producers.insert(undo.producer_id, entry),
             None => self.producers.remove(&undo.producer_id),
         };
         if let Some(first) = undo.began {
@@ -480,14 +485,17 @@ impl ProducerState {
         if !self.unreplicated.is_empty() {
             let high_watermark = NextOffset(high_watermark.0 + i64::from(mutant!("TXN-02")));
             self.unreplicated
-                .retain(|_, txn| !txn.last_offset.is_before(high_watermark));
+                .retain(|txn| !txn.last_offset.is_before(high_watermark));
         }
     }
 
     /// Checks [`Self::EXPIRY_STEP`] producers, and removes those that have been idle for `after_ms` and
     /// have no open transaction. Returns the end of their newest batch.
     pub(crate) fn expire(&mut self, now: Mono, from: ProducerId, after_ms: i64) -> NextOffset {
-        let step = self.producers.range(from..).take(Self::EXPIRY_STEP);
+        if now < self.all_heard_at.after_ms(after_ms) {
+            return NextOffset::default();
+        }
+        let step = self.producers.range_from(&from).take(Self::EXPIRY_STEP);
         let idle = step.filter(|(_, it)| now >= it.last_used.after_ms(after_ms));
         let idle: Vec<_> = idle.map(|(id, _)| *id).collect();
         let ends = idle
@@ -499,15 +507,15 @@ impl ProducerState {
     /// The first producer of the next step of expiry.
     #[must_use]
     pub fn step_after(&self, from: ProducerId) -> Option<ProducerId> {
-        let next = self.producers.range(from..).nth(Self::EXPIRY_STEP);
+        let next = self.producers.range_from(&from).nth(Self::EXPIRY_STEP);
         next.map(|(id, _)| *id)
     }
 
     /// Removes a producer, unless it has an open transaction.
-    pub(crate) fn forget(&mut self, id: ProducerId) -> Option<Box<ProducerEntry>> {
-        match self.producers.entry(id) {
-            Entry::Occupied(it) if it.get().current_txn_first_offset.is_none() => Some(it.remove()),
-            _ => None,
+    pub(crate) fn forget(&mut self, id: ProducerId) -> Option<ProducerEntry> {
+        match self.producer(id)?.current_txn_first_offset {
+            Some(_) => None,
+            None => self.producers.remove(&id),
         }
     }
 
@@ -522,14 +530,14 @@ impl ProducerState {
             open, self.ongoing,
             "open transactions are those of the producers"
         );
-        for (first, txn) in &self.unreplicated {
+        for (first, txn) in self.unreplicated.iter() {
             assert_eq!(*first, txn.first_offset);
             assert!(
                 txn.first_offset < txn.last_offset,
                 "a marker ends something: {txn:?}"
             );
         }
-        for (id, entry) in &self.producers {
+        for (id, entry) in self.producers.iter() {
             for pair in entry.recent().windows(2) {
                 assert!(
                     pair[0].last_offset < pair[1].base_offset(),
@@ -567,6 +575,38 @@ fn check_sequence(entry: &ProducerEntry, batch: &BatchMeta) -> Result<(), ErrorC
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Each producer has one batch, at one of the offsets.
+    fn with_batches_at(offsets: impl Iterator<Item = i64>) -> ProducerState {
+        let rows = (0..).zip(offsets).map(|(id, offset)| ProducerRow {
+            last_sequence: Sequence(0),
+            last_offset: Offset(offset),
+            ..newest_row(ProducerId(id), &ProducerEntry::new(Mono(0)))
+        });
+        ProducerState::from_rows(Mono(0), rows)
+    }
+
+    #[test]
+    fn the_newest_deleted_batches_are_found_in_any_order_of_ids() {
+        for step in [1, 37, 99] {
+            let state = with_batches_at((0..100).map(|id| id * step % 100));
+            let rows = state.rows_before(Offset(90), 7);
+            assert!(
+                rows.iter().map(|it| it.last_offset.0).eq(83..90),
+                "{rows:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn restored_producers_are_idle_since_the_log_was_opened() {
+        let (mut state, opened) = (with_batches_at(0..3), Mono(0).after_ms(5_000));
+        state.heard_of_all(opened);
+        for (ms, left) in [(999, 3), (1_000, 0)] {
+            state.expire(opened.after_ms(ms), ProducerId(0), 1_000);
+            assert_eq!(state.len(), left);
+        }
+    }
 
     #[test]
     fn a_snapshot_with_too_many_ended_transactions_still_holds_all_back() {

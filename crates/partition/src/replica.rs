@@ -238,8 +238,10 @@ impl Replica {
                 let end = self.log.producers.expire(now, from, after_ms);
                 self.expired_end = self.expired_end.max(end);
             }
-            Input::CopiedExpired { producer_id } => {
-                self.log.producers.forget(producer_id);
+            // A later marker would bring this producer back without its sequence.
+            Input::CopiedExpired { batch } if batch.transactional => {}
+            Input::CopiedExpired { batch } => {
+                self.log.producers.forget(batch.producer_id);
                 self.expired_end = self.log_end;
             }
         }

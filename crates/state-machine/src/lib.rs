@@ -11,6 +11,7 @@
 
 mod ask;
 mod batch;
+mod grace;
 mod runtime;
 
 use bytes::Bytes;

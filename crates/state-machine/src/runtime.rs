@@ -29,6 +29,7 @@ use types::{
 };
 
 use crate::batch::{Entry, batch_of, for_each_entry};
+use crate::grace::Grace;
 use crate::{Decision, StateMachine, Ticket};
 
 /// How long to wait before a core is loaded again.
@@ -131,6 +132,7 @@ pub struct Runtime<M: StateMachine, W> {
     loads: u64,
     /// The number of consecutive failures.
     failures: u32,
+    grace: Grace,
 }
 
 impl<M: StateMachine, W> Runtime<M, W> {
@@ -147,6 +149,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             epoch: LeaderEpoch::NONE,
             loads: 0,
             failures: 0,
+            grace: Grace::default(),
         }
     }
 
@@ -178,8 +181,8 @@ impl<M: StateMachine, W> Runtime<M, W> {
     pub fn deadline(&self) -> Option<Mono> {
         match &self.phase {
             Phase::Active(active) => {
-                let deadlines = [active.0.deadline(&active.1), self.commit_deadline()];
-                deadlines.into_iter().flatten().min()
+                let timer = active.0.deadline(&active.1).map(|at| self.grace.delay(at));
+                timer.into_iter().chain(self.commit_deadline()).min()
             }
             Phase::Failed { retry_at } => Some(*retry_at),
             Phase::Idle | Phase::Loading { .. } => None,
@@ -217,8 +220,10 @@ impl<M: StateMachine, W> Runtime<M, W> {
         if !leads {
             return;
         }
-        if matches!(self.phase, Phase::Idle) {
-            self.load(now, host);
+        match &self.phase {
+            Phase::Idle => self.load(now, host),
+            Phase::Active(active) => self.grace.awake(now.mono, || active.0.deadline(&active.1)),
+            Phase::Loading { .. } | Phase::Failed { .. } => {}
         }
         self.answer_committed(host);
     }
@@ -454,7 +459,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     }
 
     fn activate(&mut self, now: Now, core: M, host: &mut impl Host<M, Waiter = W>) {
-        self.failures = 0;
+        (self.failures, self.grace) = (0, Grace::new(now.mono));
         let (mut soft, mut decision) = (M::Soft::default(), Decision::default());
         core.activate(&mut soft, now, &mut decision);
         self.phase = Phase::Active(Box::new((core, soft)));

@@ -7,11 +7,14 @@
 //! waypoint, and if nothing after it is damaged. Otherwise recovery reads the whole segment, and
 //! deletes the file. So a truncation does not have to know about it.
 
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut, Bytes};
 use env::Disk;
 use partition::{EpochCache, EpochEntry, LogState, ProducerState};
-use types::{LeaderEpoch, Mono, Offset, mutant};
+use types::{LeaderEpoch, Offset, mutant};
 
+use crate::directory::Directory;
 use crate::expectation::Expectation;
 use crate::index::{IndexBuilder, SegmentIndex};
 use crate::log::{Health, Log};
@@ -23,6 +26,8 @@ use crate::state::{CleanMarker, Mark};
 use crate::tail::{BLOCK, Place};
 
 const MAGIC: u32 = 0x4f54_4332; // "OTC2"
+/// Large checkpoints are rarer. Indexes can grow so fast with their log that it would never get one.
+const COUNTED_INDEX_BYTES_MAX: usize = 8 << 20;
 
 /// What a scan knows at `mark`.
 pub(crate) struct Checkpoint {
@@ -46,6 +51,83 @@ impl Checkpoint {
             block_crc: 0,
         }
     }
+
+    /// `None` if the content is damaged, or belongs to another log.
+    fn decode<D: Disk>(bytes: &[u8], dir: &Directory<D>, interval: u32) -> Option<Checkpoint> {
+        let (mut body, crc) = bytes.split_last_chunk()?;
+        if records::crc32c(body).to_be_bytes() != *crc || body.try_get_u32().ok()? != MAGIC {
+            return None;
+        }
+        let block_crc = body.try_get_u32().ok()?;
+        let mut part = || {
+            let len = usize::try_from(body.try_get_u64().ok()?).ok()?;
+            body.split_off(..len)
+        };
+        let marker = CleanMarker::decode(part()?)?;
+        let epochs = part()?.chunks_exact(12).map(|mut entry| EpochEntry {
+            epoch: LeaderEpoch(entry.get_i32()),
+            start: Offset(entry.get_i64()),
+        });
+        let producers = producer_snapshot::restore(part()?)?;
+        let mark = marker.end.mark;
+        let seed = dir.index_seed(mark.chain);
+        let index = SegmentIndex::decode(part()?, part()?, part()?, part()?, seed, mark.position)?;
+        let seed = dir.seed();
+        Some(Checkpoint {
+            mark,
+            first_timestamp: marker.first_timestamp,
+            builder: IndexBuilder::resume(mark.segment, seed, interval, index, marker.end.index)?,
+            state: LogState {
+                epochs: EpochCache::from_entries(epochs),
+                producers,
+            },
+            block_crc,
+        })
+    }
+}
+
+/// A checkpoint before upkeep has encoded it.
+pub(crate) struct Unwritten {
+    block_crc: u32,
+    marker: CleanMarker,
+    epochs: Bytes,
+    producers: ProducerState,
+    index: SegmentIndex,
+    index_seed: u32,
+}
+
+impl Unwritten {
+    pub(crate) fn estimated_bytes(&self) -> usize {
+        estimated_bytes(&self.index, &self.producers)
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let parts = [
+            Bytes::from(self.marker.encode()),
+            self.epochs.clone(),
+            producer_snapshot::encode(self.producers.rows()),
+            self.index.encode_offsets(),
+            self.index.encode_times(),
+            self.index.encode_txns(),
+            self.index.encode_tags(self.index_seed),
+        ];
+        let bytes: usize = parts.iter().map(|part| 8 + part.len()).sum();
+        let mut out = Vec::with_capacity(4 + 4 + bytes + 4);
+        out.put_u32(MAGIC);
+        out.put_u32(self.block_crc);
+        for part in parts {
+            out.put_u64(part.len() as u64);
+            out.put_slice(&part);
+        }
+        out.put_u32(records::crc32c(&out));
+        out.into()
+    }
+}
+
+fn estimated_bytes(index: &SegmentIndex, producers: &ProducerState) -> usize {
+    // An entry of the offset index has 8 bytes, one of the time index 12, and a tag 4.
+    let indexes = 24 * index.offsets.len() + size_of_val(&index.txns[..]);
+    indexes.min(COUNTED_INDEX_BYTES_MAX) + producer_snapshot::estimated_bytes(producers)
 }
 
 /// The newest checkpoint of a log.
@@ -53,7 +135,7 @@ impl Checkpoint {
 pub(crate) struct Checkpoints {
     newest: Option<Mark>,
     /// Its content, until upkeep has taken it.
-    waiting: Option<Bytes>,
+    waiting: Option<Arc<Unwritten>>,
     clean_start: Option<Mark>,
 }
 
@@ -68,7 +150,7 @@ impl Checkpoints {
         self.waiting.is_some() && self.newest.is_some_and(is_durable)
     }
 
-    pub(crate) fn take_due(&mut self, durable: Mark) -> Option<Bytes> {
+    pub(crate) fn take_due(&mut self, durable: Mark) -> Option<Arc<Unwritten>> {
         self.is_due(durable).then(|| self.waiting.take())?
     }
 }
@@ -88,7 +170,7 @@ impl<D: Disk> Log<D> {
         let block_crc = records::crc32c(self.tail.last_block());
         self.checkpoints = Checkpoints {
             newest: Some(end),
-            waiting: Some(self.encode_checkpoint(state, block_crc)),
+            waiting: Some(Arc::new(self.unwritten_checkpoint(state, block_crc))),
             clean_start: None,
         };
         true
@@ -106,14 +188,11 @@ impl<D: Disk> Log<D> {
     /// About the size that a checkpoint has now.
     #[must_use]
     pub fn checkpoint_bytes(&self, state: &LogState) -> usize {
-        // An entry of the offset index has 8 bytes, one of the time index 12, and a tag 4.
-        // A producer has one to five rows.
-        3 * self.segments.active().builder().index_bytes()
-            + 3 * producer_snapshot::ENTRY * state.producers.len()
+        estimated_bytes(self.segments.active().builder().index(), &state.producers)
     }
 
-    fn encode_checkpoint(&self, state: &LogState, block_crc: u32) -> Bytes {
-        let (marker, index) = (self.marker(), self.segments.active().builder().index());
+    fn unwritten_checkpoint(&self, state: &LogState, block_crc: u32) -> Unwritten {
+        let marker = self.marker();
         let end = marker.end.mark;
         let mut epochs = Vec::new();
         for entry in state.epochs.entries() {
@@ -123,59 +202,14 @@ impl<D: Disk> Log<D> {
                 epochs.put_i64(entry.start.0);
             }
         }
-        let parts = [
-            Bytes::from(marker.encode()),
-            Bytes::from(epochs),
-            producer_snapshot::encode(state.producers.rows()),
-            index.encode_offsets(),
-            index.encode_times(),
-            index.encode_txns(),
-            index.encode_tags(self.dir.index_seed(end.chain)),
-        ];
-        let bytes: usize = parts.iter().map(|part| 8 + part.len()).sum();
-        let mut out = Vec::with_capacity(4 + 4 + bytes + 4);
-        out.put_u32(MAGIC);
-        out.put_u32(block_crc);
-        for part in parts {
-            out.put_u64(part.len() as u64);
-            out.put_slice(&part);
-        }
-        out.put_u32(records::crc32c(&out));
-        out.into()
-    }
-
-    /// `None` if the content is damaged, or belongs to another log.
-    fn decode_checkpoint(&self, bytes: &[u8]) -> Option<Checkpoint> {
-        let (mut body, crc) = bytes.split_last_chunk()?;
-        if records::crc32c(body).to_be_bytes() != *crc || body.try_get_u32().ok()? != MAGIC {
-            return None;
-        }
-        let block_crc = body.try_get_u32().ok()?;
-        let mut part = || {
-            let len = usize::try_from(body.try_get_u64().ok()?).ok()?;
-            body.split_off(..len)
-        };
-        let marker = CleanMarker::decode(part()?)?;
-        let epochs = part()?.chunks_exact(12).map(|mut entry| EpochEntry {
-            epoch: LeaderEpoch(entry.get_i32()),
-            start: Offset(entry.get_i64()),
-        });
-        let rows = producer_snapshot::decode(part()?)?;
-        let producers = ProducerState::from_rows(Mono::default(), rows);
-        let mark = marker.end.mark;
-        let seed = self.dir.index_seed(mark.chain);
-        let index = SegmentIndex::decode(part()?, part()?, part()?, part()?, seed, mark.position)?;
-        let (seed, interval) = (self.dir.seed(), self.config.index_interval_bytes);
-        Some(Checkpoint {
-            mark,
-            first_timestamp: marker.first_timestamp,
-            builder: IndexBuilder::resume(mark.segment, seed, interval, index, marker.end.index)?,
-            state: LogState {
-                epochs: EpochCache::from_entries(epochs),
-                producers,
-            },
+        Unwritten {
             block_crc,
-        })
+            marker,
+            epochs: epochs.into(),
+            producers: state.producers.clone(),
+            index: self.segments.active().builder().index().clone(),
+            index_seed: self.dir.index_seed(end.chain),
+        }
     }
 
     /// Scans the active segment from the checkpoint on. `None` if it must be read from its start.
@@ -188,7 +222,11 @@ impl<D: Disk> Log<D> {
             return None;
         }
         let bytes = self.dir.read(names::CHECKPOINT).await.ok()??;
-        let checkpoint = self.decode_checkpoint(&bytes)?;
+        let (dir, interval) = (self.dir.clone(), self.config.index_interval_bytes);
+        let decoded = (self.dir).compute(bytes.len(), move || {
+            Checkpoint::decode(&bytes, &dir, interval)
+        });
+        let checkpoint = decoded.await?;
         let mark = checkpoint.mark;
         let (end, len) = (u64::from(mark.position), mark.position % BLOCK);
         if !expected.can_prove(mark) || source.len() < end {

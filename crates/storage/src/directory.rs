@@ -22,6 +22,9 @@ use crate::leases::Lease;
 use crate::logs::Logs;
 use crate::names;
 
+/// Encoding or decoding a file of this size takes about a millisecond.
+const LARGE_FILE_BYTES: usize = 256 << 10;
+
 /// Used by the log and its running jobs. Reads have their own.
 pub(crate) struct Directory<D: Disk> {
     disk: D,
@@ -195,6 +198,19 @@ impl<D: Disk> Directory<D> {
 
     pub(crate) fn segment_file(&self, base_offset: i64, suffix: &str) -> PathBuf {
         self.path.join(names::segment_file(base_offset, suffix))
+    }
+
+    /// Runs `work`, which encodes or decodes about so many `bytes`. The jobs of many logs share one task,
+    /// so another thread does long work.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if bytes < LARGE_FILE_BYTES || mutant!("OWN-producers/c") {
+            return work();
+        }
+        self.disk.compute(&self.path, work).await
     }
 
     /// Reads a whole file. Returns `None` if it does not exist.

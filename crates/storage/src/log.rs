@@ -27,7 +27,6 @@ use crate::housekeeping::Housekeeping;
 use crate::index::IndexBuilder;
 use crate::log_start::LogStart;
 use crate::names;
-use crate::producer_snapshot;
 use crate::progress::Progress;
 use crate::running::Running;
 use crate::segment::{Active, SegmentStart};
@@ -398,8 +397,8 @@ impl<D: Disk> Log<D> {
     pub(crate) fn keep_snapshot(&mut self, at: i64, state: &LogState) {
         if !self.snapshots.has(NextOffset(at)) {
             let path = self.dir.segment_file(at, names::SNAPSHOT);
-            let contents = producer_snapshot::encode(state.producers.rows());
-            self.snapshots.put(NextOffset(at), path, contents);
+            self.snapshots
+                .put(NextOffset(at), path, state.producers.clone());
         }
     }
 

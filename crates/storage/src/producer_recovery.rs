@@ -5,7 +5,7 @@
 //! its log. Until then it does not know what that batch did to its producer.
 
 use env::Disk;
-use partition::{EpochCache, LogState, ProducerRow, ProducerState};
+use partition::{EpochCache, LogState, ProducerState};
 use types::{Mono, NextOffset, Offset, mutant, sometimes};
 
 use crate::error::StorageError;
@@ -31,11 +31,8 @@ impl<D: Disk> Log<D> {
         active: Option<SegmentRow>,
         alarms: &mut Vec<String>,
     ) -> Result<LogState, StorageError> {
-        let (rows, from) = self.newest_snapshot(listing, end).await?;
-        let mut state = LogState {
-            epochs,
-            producers: ProducerState::from_rows(Mono::default(), rows),
-        };
+        let (producers, from) = self.newest_snapshot(listing, end).await?;
+        let mut state = LogState { epochs, producers };
         let closed = self.segments.rows().copied();
         let rows: Vec<SegmentRow> = closed
             .filter(|row| NextOffset(row.next) <= end)
@@ -138,7 +135,7 @@ impl<D: Disk> Log<D> {
         &mut self,
         listing: &Listing,
         end: NextOffset,
-    ) -> Result<(Vec<ProducerRow>, NextOffset), StorageError> {
+    ) -> Result<(ProducerState, NextOffset), StorageError> {
         let mut found = None;
         let mut kept = Vec::new();
         for at in listing.snapshots.iter().rev().copied().map(NextOffset) {
@@ -146,10 +143,11 @@ impl<D: Disk> Log<D> {
             if found.is_none() && (at <= end || mutant!("STO-14")) {
                 let bytes = match self.dir.read(&name).await {
                     Err(error) if error.is_starved() || mutant!("STO-31/b") => return Err(error),
-                    read => read.ok().flatten(),
+                    read => read.ok().flatten().unwrap_or_default(),
                 };
-                let rows = bytes.and_then(|bytes| producer_snapshot::decode(&bytes));
-                found = rows.map(|rows| (rows, at));
+                let restored =
+                    (self.dir).compute(bytes.len(), move || producer_snapshot::restore(&bytes));
+                found = restored.await.map(|producers| (producers, at));
             }
             if found.is_some() {
                 kept.push(at);
@@ -161,7 +159,7 @@ impl<D: Disk> Log<D> {
         }
         self.snapshots = Snapshots::new(kept);
         if found.is_none() && mutant!("OWN-8c6c5d") {
-            return Ok((Vec::new(), self.start.offset().end_before()));
+            return Ok((ProducerState::default(), self.start.offset().end_before()));
         }
         Ok(found.unwrap_or_default())
     }

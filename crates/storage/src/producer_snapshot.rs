@@ -5,15 +5,19 @@
 //! instead. Only a snapshot knows the batches before the log start.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use partition::ProducerRow;
-use types::{Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
+use partition::{ProducerRow, ProducerState};
+use types::{Mono, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 const VERSION: i16 = 1;
 const HEAD: usize = 2 + 4;
-pub(crate) const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
+const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
-/// There can be megabytes of rows, and producers wait meanwhile. New memory costs most of that time,
-/// so this allocates only the result.
+/// About the size of a snapshot. A producer has one to five rows.
+pub(crate) fn estimated_bytes(producers: &ProducerState) -> usize {
+    3 * ENTRY * producers.len()
+}
+
+/// There can be megabytes of rows. New memory costs most of the time, so this allocates only the result.
 #[must_use]
 pub fn encode(producers: impl Iterator<Item = ProducerRow> + Clone) -> Bytes {
     let count = producers.clone().count();
@@ -69,6 +73,11 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<ProducerRow>> {
         current_txn_first_offset: Some(Offset(entry.get_i64())).filter(|first| first.0 >= 0),
     });
     Some(entries.collect())
+}
+
+/// Returns `None` if the content is damaged.
+pub(crate) fn restore(bytes: &[u8]) -> Option<ProducerState> {
+    decode(bytes).map(|rows| ProducerState::from_rows(Mono::default(), rows))
 }
 
 #[cfg(test)]

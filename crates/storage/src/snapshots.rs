@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use bytes::Bytes;
+use partition::ProducerState;
 use types::NextOffset;
 
 /// The number of snapshots to keep from before the active segment.
@@ -15,7 +15,7 @@ const KEPT: usize = 2;
 #[derive(Default)]
 pub(crate) struct Snapshots {
     /// Snapshots to be written, oldest first: the offset, the path and the content.
-    waiting: Vec<(NextOffset, PathBuf, Bytes)>,
+    waiting: Vec<(NextOffset, PathBuf, ProducerState)>,
     kept: Vec<NextOffset>,
 }
 
@@ -28,7 +28,7 @@ impl Snapshots {
         }
     }
 
-    pub(crate) fn put(&mut self, at: NextOffset, path: PathBuf, contents: Bytes) {
+    pub(crate) fn put(&mut self, at: NextOffset, path: PathBuf, contents: ProducerState) {
         self.waiting.push((at, path, contents));
     }
 
@@ -43,7 +43,7 @@ impl Snapshots {
 
     /// The snapshots to write when the log is written up to `end`. A snapshot is never written
     /// before its batches.
-    pub(crate) fn due(&self, end: NextOffset) -> Vec<(PathBuf, Bytes)> {
+    pub(crate) fn due(&self, end: NextOffset) -> Vec<(PathBuf, ProducerState)> {
         let due = self.waiting.iter().take_while(|(at, _, _)| *at <= end);
         due.map(|(_, path, contents)| (path.clone(), contents.clone()))
             .collect()
@@ -80,7 +80,7 @@ mod tests {
     fn two_from_before_the_active_segment_and_the_newest_are_kept() {
         let mut snapshots = Snapshots::default();
         let mut write = |at: i64, active: i64| {
-            snapshots.put(NextOffset(at), PathBuf::new(), Bytes::new());
+            snapshots.put(NextOffset(at), PathBuf::new(), ProducerState::default());
             let surplus = snapshots.written(1, NextOffset(active));
             surplus.into_iter().map(|at| at.0).collect::<Vec<_>>()
         };

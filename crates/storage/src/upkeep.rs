@@ -19,12 +19,15 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use env::Disk;
 use futures_util::future::BoxFuture;
+use partition::ProducerState;
 use types::{NextOffset, Offset, mutant, sometimes};
 
+use crate::checkpoint::Unwritten;
 use crate::closed_segments::write_tags_last;
 use crate::directory::Directory;
 use crate::housekeeping::Swap;
@@ -32,7 +35,7 @@ use crate::index::SegmentIndex;
 use crate::job::{Failure, JobOutcome, replace, step, sync_dir};
 use crate::log::{Health, Log};
 use crate::state::SegmentRow;
-use crate::{files, log_start, names};
+use crate::{files, log_start, names, producer_snapshot};
 
 /// The files of a segment, with its snapshot.
 const FILES_OF_A_SEGMENT: usize = names::SEGMENT_FILES.len() + 1;
@@ -41,7 +44,7 @@ const FILES_OF_A_SEGMENT: usize = names::SEGMENT_FILES.len() + 1;
 pub(crate) struct Upkeep {
     /// The new file `log-start`, if the segments from compaction or new batches have gaps.
     gaps_copy: Option<Bytes>,
-    snapshots: Vec<(PathBuf, Bytes)>,
+    snapshots: Vec<(PathBuf, ProducerState)>,
     state: Option<Bytes>,
     /// The new start of the log, and its file `log-start`.
     start: Option<(Offset, Bytes)>,
@@ -49,7 +52,7 @@ pub(crate) struct Upkeep {
     swaps: Vec<Swap>,
     indexes: Vec<(SegmentRow, SegmentIndex)>,
     removals: Vec<PathBuf>,
-    checkpoint: Option<Bytes>,
+    checkpoint: Option<Arc<Unwritten>>,
 }
 
 /// How much of an [`Upkeep`] is done.
@@ -231,8 +234,15 @@ impl Upkeep {
         completed: &mut Completed,
     ) -> Result<(), Failure> {
         // The new state may delete the batches that the snapshots replace.
-        for (path, bytes) in &self.snapshots {
-            let written = files::replace(dir.disk(), path, bytes.clone()).await;
+        for (path, producers) in &self.snapshots {
+            let (size, producers) = (
+                producer_snapshot::estimated_bytes(producers),
+                producers.clone(),
+            );
+            let bytes = dir
+                .compute(size, move || producer_snapshot::encode(producers.rows()))
+                .await;
+            let written = files::replace(dir.disk(), path, bytes).await;
             written.map_err(step("writing a snapshot"))?;
             completed.snapshots += 1;
         }
@@ -266,9 +276,12 @@ impl Upkeep {
             removed.map_err(step("removing a file"))?;
             completed.removals += 1;
         }
-        if let Some(checkpoint) = &self.checkpoint {
+        if let Some(checkpoint) = self.checkpoint.clone() {
+            let bytes = dir
+                .compute(checkpoint.estimated_bytes(), move || checkpoint.encode())
+                .await;
             // It is only a shortcut, so a lack of space does not stop the log.
-            let written = replace(dir, names::CHECKPOINT, checkpoint).await;
+            let written = replace(dir, names::CHECKPOINT, &bytes).await;
             written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })?;
         }
         Ok(())

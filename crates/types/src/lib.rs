@@ -11,6 +11,7 @@ pub mod ids;
 pub mod lookup_map;
 pub mod mutants;
 pub mod offset;
+pub mod shared_map;
 pub mod time;
 
 pub use cluster_id::ClusterId;
@@ -21,4 +22,5 @@ pub use ids::{
 };
 pub use lookup_map::LookupMap;
 pub use offset::{LogPosition, NextOffset, Offset};
+pub use shared_map::SharedMap;
 pub use time::{Mono, Now, TimestampMs, Wall};

@@ -94,9 +94,9 @@ pub(super) fn input(input: &Input) -> String {
         ),
         Input::TimedOut { token } => format!("request {token} times out"),
         Input::ExpireProducers { .. } => "idle producers expire".to_owned(),
-        Input::CopiedExpired { producer_id } => format!(
+        Input::CopiedExpired { batch } => format!(
             "the batch of producer {} has expired at the leader",
-            producer_id.0
+            batch.producer_id.0
         ),
     }
 }

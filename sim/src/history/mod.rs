@@ -56,6 +56,8 @@ pub struct Inner {
     pub redundancy: Redundancy,
     /// Leaders that were replaced.
     pub elections: Elections,
+    /// The end of the newest batch whose producer has expired.
+    expired_ends: BTreeMap<TopicPartition, i64>,
     /// What consumers have read.
     pub reads: Reads,
     /// Classic groups.

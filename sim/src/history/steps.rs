@@ -84,6 +84,9 @@ impl StepObserver for Steps {
     ) {
         let at = replica.partition();
         self.history.lock().check_refusals(replica, effects);
+        if replica.expired_end().0 > 0 {
+            self.history.lock().check_expiry(replica, input);
+        }
         if (effects.iter()).any(|it| matches!(it, partition::Effect::WentOffline { .. })) {
             let nodes = &mut self.history.lock().nodes;
             nodes.entry(self.node).or_default().failing.insert(at);
@@ -113,6 +116,18 @@ impl StepObserver for Steps {
 }
 
 impl Inner {
+    /// A follower forgets only what has expired by the clock of some replica.
+    fn check_expiry(&mut self, replica: &partition::Replica, input: &partition::Input) {
+        let (at, end) = (replica.partition(), replica.expired_end().0);
+        let expired = self.expired_ends.entry(at).or_default();
+        if matches!(input, partition::Input::ExpireProducers { .. }) {
+            *expired = end.max(*expired);
+        }
+        self.judge.check("P7", end <= *expired, || {
+            format!("a replica of {} forgets the producers before {end}, but only those before {expired} have expired", show(at))
+        });
+    }
+
     /// Checks what the controller has changed since `before`.
     pub(super) fn judge_decisions(&mut self, before: &Image) {
         let after = self.catalog.image.clone();

@@ -15,6 +15,8 @@ use crate::scenario::{Role, Scenario};
 pub(crate) const SESSION_MS: u64 = 4_000;
 /// A broker that hangs for longer may be fenced, if another one has nothing to write.
 const SHORT_STALL_MS: u64 = SESSION_MS * 8 / 5;
+/// A controller notices such a pause of its own, because its timers are clearly late.
+pub(crate) const LONG_PAUSE_MS: u64 = SESSION_MS + 200;
 /// Such producers go on writing until long after the fault has begun.
 pub(crate) const BUSY_RECORDS: u32 = 100;
 pub(crate) const BUSY_PAUSE_MS: u64 = 200;
@@ -33,8 +35,13 @@ pub(crate) fn deposed_max(scenario: &Scenario) -> Option<usize> {
         && !(world.network || world.disk_errors || world.disk_slow || world.damage)
         && !(world.clocks || world.scheduling || world.buggify);
     let (first, others) = scenario.faults.split_first()?;
-    if !is_calm || first.on != Target::Nodes(vec![2, 3, 4]) || first.at_ms < HANG_FROM_MS {
+    if !is_calm || first.at_ms < HANG_FROM_MS {
         return None;
+    }
+    if first.on != Target::Nodes(vec![2, 3, 4]) {
+        let is_pause =
+            matches!((&first.fault, others), (Fault::Pause(it), []) if it.ms >= LONG_PAUSE_MS);
+        return (is_pause && first.on == Target::Nodes(vec![1])).then_some(0);
     }
     let is_busy = cluster.replicas() == 3
         && scenario.topics.iter().all(|it| it.partitions >= 3)

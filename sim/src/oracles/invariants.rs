@@ -274,7 +274,7 @@ pub const INVARIANTS: &[Invariant] = &[
     invariant("V22", "followers-wait",
         "A follower that gets no records waits for them. It does not repeat its fetch without a pause."),
     invariant("V23", "no-needless-election",
-        "Slow links between all brokers replace no leader. A stall of all disks replaces at most one of three. This is judged if nothing else fails."),
+        "Slow links between all brokers replace no leader, nor does a long pause of the controller. A stall of all disks replaces at most one of three. This is judged if nothing else fails."),
     invariant(NO_PANIC, "no-panic",
         "No process ends by a panic, and nothing outside the simulation has an influence on it."),
 ];

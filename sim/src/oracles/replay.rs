@@ -66,15 +66,19 @@ pub fn judge_known_epochs(
 /// The known producers, with their epochs and last sequence numbers.
 pub type Producers = BTreeMap<i64, (i32, i32)>;
 
-/// Checks the known producers of a completely read log.
+/// Checks the known producers of a completely read log. Those of batches before `expired_end` may be missing.
 pub fn judge_producers(
     at: TopicPartition,
     batches: &[Sequenced],
     told: &Producers,
+    expired_end: i64,
     judge: &mut Judge,
 ) {
     let mut replayed = Producers::new();
     for batch in batches.iter().filter(|batch| batch.producer_id >= 0) {
+        if batch.base_offset < expired_end && !told.contains_key(&batch.producer_id) {
+            continue;
+        }
         let last = after(batch.base_sequence, batch.count - 1);
         replayed.insert(batch.producer_id, (i32::from(batch.epoch), last));
     }
@@ -162,12 +166,14 @@ mod tests {
         let log = [batch(0, 3, 1, i32::MAX - 1), batch(3, 2, 1, 1)];
         let verdict = |told: &[(i64, (i32, i32))]| {
             let told = told.iter().copied().collect();
-            broken(|judge| judge_producers(AT, &log, &told, judge))
+            broken(|judge| judge_producers(AT, &log, &told, 3, judge))
         };
         assert_eq!(verdict(&[(9, (1, 2)), (10, (0, 0))]), None);
         assert_eq!(verdict(&[(9, (1, 1))]), Some("L5"));
         assert_eq!(verdict(&[(9, (0, 2))]), Some("L5"));
         assert_eq!(verdict(&[]), Some("P7"));
+        let expired = |judge: &mut Judge| judge_producers(AT, &log, &Producers::new(), 4, judge);
+        assert_eq!(broken(expired), None);
     }
 
     #[test]

@@ -91,6 +91,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("OWN-purge/b", Harmless("it costs time only")),
     ("OWN-producers", Harmless("it costs memory only")),
     ("OWN-producers/b", Harmless("it costs time only")),
+    ("OWN-producers/c", Harmless("it costs time only")),
     ("OWN-retention-at-once", Harmless("it costs time only")),
     ("OWN-stall", Harmless("it costs time only")),
     ("OWN-stall/b", Harmless("it costs time only")),

@@ -287,7 +287,8 @@ mod tests {
 
     #[test]
     fn every_fault_and_size_is_drawn() {
-        let all: Vec<Scenario> = (0..2_000).map(draw).collect();
+        // A campaign of this size must exercise all faults.
+        let all: Vec<Scenario> = (0..10_000).map(draw).collect();
         let mut names = BTreeSet::new();
         for planned in all.iter().flat_map(|it| &it.faults) {
             let chain = std::iter::successors(Some(&planned.fault), |fault| match fault {

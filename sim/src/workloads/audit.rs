@@ -221,6 +221,17 @@ async fn search(
     }
 }
 
+/// The batches before this offset are so old that their producers may have expired. A scenario that
+/// lets them expire must have exact clocks.
+fn expired_end(client: &Client, audit: &Audit) -> i64 {
+    let Some(ms) = client.scenario.cluster.number("producer.id.expiration.ms") else {
+        return 0;
+    };
+    let until = client.env.clock().wall().0 - ms as i64;
+    let last = audit.times.iter().rfind(|(_, time)| *time <= until);
+    last.map_or(0, |(offset, _)| offset + 1)
+}
+
 /// Checks answers about a log against the log, if all of it was read and nothing is appended any
 /// more.
 async fn check_lookups(
@@ -240,6 +251,7 @@ async fn check_lookups(
     let epochs = epoch_ends(client, cluster, topic, partition, audit).await;
     let mut admin = Admin::new(&client.env, client.options());
     let producers = admin.describe_producers([place.clone()]).await;
+    let expired_end = expired_end(client, audit);
     let mut times = Vec::new();
     for part in 0..4 {
         let Some((_, time)) = audit.times.get(audit.times.len() * part / 4) else {
@@ -272,7 +284,7 @@ async fn check_lookups(
             .into_iter()
             .map(|p| (p.producer_id, (p.producer_epoch, p.last_sequence)))
             .collect();
-        replay::judge_producers(at, &audit.batches, &told, judge);
+        replay::judge_producers(at, &audit.batches, &told, expired_end, judge);
     }
     let mut kept = audit.times.clone();
     kept.retain(|(offset, _)| *offset >= audit.log_start);

@@ -116,7 +116,7 @@ impl Node {
             now: Wall(time),
             stable,
             is_fully_replicated,
-            producers: self.state.producers.newest_rows().collect(),
+            producers: self.state.producers.clone(),
             key_bytes_max: 4096,
             key_load: 0.9,
             secret: [1, 2],

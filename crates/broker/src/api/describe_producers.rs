@@ -19,6 +19,10 @@ needs!(DescribeProducersRequest: Read on Topic);
 /// The memory for the answer about a partition without producers.
 const PARTITION_BYTES: usize = 128;
 
+/// Where a partition is in the response. It may be asked for more than once.
+type Places = BTreeMap<TopicPartition, Vec<(usize, usize)>>;
+type Answers = BTreeMap<TopicPartition, Result<partition::ProducerState, ErrorCode>>;
+
 pub(crate) async fn handle<E: Env>(
     mut call: Call<'_, E>,
     request: DescribeProducersRequest,
@@ -28,8 +32,7 @@ pub(crate) async fn handle<E: Env>(
         .await;
     let image = call.context.image();
     let mut response = DescribeProducersResponse::default();
-    // A partition may be asked for more than once.
-    let mut places: BTreeMap<TopicPartition, Vec<(usize, usize)>> = BTreeMap::new();
+    let mut places = Places::new();
     let mut named = BTreeMap::new();
     for topic in request.topics {
         let found = call.access.topic(Read, &image, &topic.name);
@@ -75,30 +78,40 @@ pub(crate) async fn handle<E: Env>(
     let partitions: Vec<TopicPartition> = places.keys().copied().collect();
     let key = |partition: &TopicPartition| (*partition, *partition);
     let asked = ask_owners(call.context, partitions, key, ShardMessage::Producers).await;
-    call.to.later(async move {
+    let (to, env) = (call.to, call.context.env.clone());
+    Reply::Later(Box::pin(async move {
         let answers = asked.answers(|(partition, _)| *partition).await;
-        let answers = answers.into_iter().filter_map(|(_, answer)| answer);
-        let mut answers: BTreeMap<_, _> = answers.collect();
-        for (partition, places) in places {
-            let found = answers
-                .remove(&partition)
-                .unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
-            for (topic, at) in places {
-                let out = &mut response.topics[topic].partitions[at];
-                match &found {
-                    Err(error) => {
-                        out.error_code = error.0;
-                        out.error_message = Some(Str::from(error.message()));
-                    }
-                    Ok(producers) => out.active_producers = producers.iter().map(state).collect(),
-                }
-            }
-        }
-        response
-    })
+        let answers: Answers = answers.into_iter().filter_map(|(_, it)| it).collect();
+        let count = answers.values().flatten().map(|it| it.len()).sum();
+        let response = move || with_producers(response, places, answers);
+        to.listing(&env, count, response).await
+    }))
 }
 
-fn state(producer: &partition::ProducerRow) -> ProducerState {
+fn with_producers(
+    mut response: DescribeProducersResponse,
+    places: Places,
+    mut answers: Answers,
+) -> DescribeProducersResponse {
+    for (partition, places) in places {
+        let found = answers
+            .remove(&partition)
+            .unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        for (topic, at) in places {
+            let out = &mut response.topics[topic].partitions[at];
+            match &found {
+                Err(error) => {
+                    out.error_code = error.0;
+                    out.error_message = Some(Str::from(error.message()));
+                }
+                Ok(all) => out.active_producers = all.newest_rows().map(state).collect(),
+            }
+        }
+    }
+    response
+}
+
+fn state(producer: partition::ProducerRow) -> ProducerState {
     ProducerState {
         producer_id: producer.producer_id.0,
         producer_epoch: i32::from(producer.producer_epoch.0),

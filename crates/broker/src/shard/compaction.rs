@@ -240,7 +240,7 @@ impl<E: Env> Partition<E> {
             now: work.now().wall,
             stable: self.replica.last_stable_offset(),
             is_fully_replicated: self.registration.isr.len() == self.registration.replicas.len(),
-            producers: self.replica.producers().newest_rows().collect(),
+            producers: self.replica.producers().clone(),
             key_bytes_max,
             key_load: cleaner.io_buffer_load_factor.get(),
             secret: [random.next_u64(), random.next_u64()],

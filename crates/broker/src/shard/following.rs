@@ -273,12 +273,11 @@ impl<E: Env> Partition<E> {
             let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
             let (bytes, header) = (batch.bytes(), batch.header());
             let batch = batch_meta::of_batch(header, bytes);
-            let is_transactional = batch.transactional;
             let input = Input::Replicate {
                 at,
                 leader_epoch: header.leader_epoch,
                 base_offset: header.base_offset,
-                batch,
+                batch: batch.clone(),
             };
             let before = self.replica.log_end();
             self.step(work, input, Some((bytes, header)));
@@ -288,10 +287,8 @@ impl<E: Env> Partition<E> {
                 return self.cut.map(drop).ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
             }
             // Otherwise a new replica would remember each producer in the log for another day.
-            // A transactional one stays: a later marker would bring it back without its sequence.
-            if at.log_end <= expired_end && !is_transactional {
-                let producer_id = header.producer_id;
-                self.step(work, Input::CopiedExpired { producer_id }, None);
+            if at.log_end <= expired_end || expired_end.0 > 0 && types::mutant!("OWN-producers/d") {
+                self.step(work, Input::CopiedExpired { batch }, None);
             }
             if work.env.buggify("copy a part of the answer") {
                 break;

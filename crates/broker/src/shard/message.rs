@@ -60,12 +60,7 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     /// The idempotent producers of partitions.
     Producers(
         Vec<TopicPartition>,
-        oneshot::Sender<
-            Vec<(
-                TopicPartition,
-                Result<Vec<partition::ProducerRow>, ErrorCode>,
-            )>,
-        >,
+        oneshot::Sender<Vec<(TopicPartition, Result<partition::ProducerState, ErrorCode>)>>,
     ),
     /// A request to the coordinator of this partition.
     Ask(TopicPartition, Box<dyn Question>),

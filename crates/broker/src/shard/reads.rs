@@ -1,7 +1,7 @@
 //! Reads of a partition: records, offsets, leader epochs and sizes.
 
 use env::Env;
-use partition::{ProducerRow, Readable};
+use partition::Readable;
 use storage::Rest;
 use storage::error::ReadError;
 use storage::time_lookup::Search;
@@ -250,10 +250,6 @@ impl<E: Env> Partition<E> {
             Ok(None) => EpochAnswer::failed(query.index, ErrorCode::NONE),
             Err(error) => EpochAnswer::failed(query.index, error),
         }
-    }
-
-    pub fn producers(&self) -> Vec<ProducerRow> {
-        self.replica.producers().newest_rows().collect()
     }
 }
 

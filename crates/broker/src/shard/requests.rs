@@ -93,14 +93,11 @@ impl<E: Env> Shard<E> {
             }
             ShardMessage::Sample(reply) => drop(reply.send(self.sample())),
             ShardMessage::Producers(partitions, reply) => {
-                let rows = partitions.into_iter().map(|partition| {
-                    let rows = self
-                        .open_slot(&partition)
-                        .map(|(partition, _)| partition.producers());
-                    (partition, rows)
+                let states = partitions.into_iter().map(|id| {
+                    let open = self.open_slot(&id);
+                    (id, open.map(|(it, _)| it.replica.producers().clone()))
                 });
-                let rows = rows.collect();
-                let _ = reply.send(rows);
+                let _ = reply.send(states.collect());
             }
             ShardMessage::Ask(partition, question) => self.ask_later(partition, question),
             ShardMessage::ReadFailed(partition, fence, error) => {

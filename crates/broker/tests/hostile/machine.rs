@@ -200,6 +200,14 @@ impl Disk for MachineDisk {
         }
     }
 
+    fn compute<T: Send + 'static>(
+        &self,
+        dir: &Path,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
+        self.inner.compute(dir, work)
+    }
+
     fn rename(
         &self,
         from: &Path,

@@ -43,6 +43,7 @@ mod open_files;
 mod opening;
 mod overload;
 mod patience;
+mod pauses;
 mod queues;
 mod quorum;
 mod quotas;

@@ -13,9 +13,10 @@ use types::{ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use crate::answers::produce;
 use crate::cluster::Cluster;
-use crate::site::{Site, Wire, frame, limits, pause};
+use crate::neighbours::{assert_no_stall_with, site_of};
+use crate::site::{Site, Wire, config, frame, limits, pause};
 
-const TOPIC: Str = Str::from_static("events");
+const TOPIC: Str = Str::from_static("orders");
 const MINUTE_MS: i64 = 60_000;
 
 fn site() -> Site {
@@ -141,8 +142,27 @@ pub fn a_large_checkpoint_needs_more_records() {
         });
         site.files()
             .iter()
-            .any(|it| it.ends_with("events-0/recovery-checkpoint"))
+            .any(|it| it.ends_with("orders-0/recovery-checkpoint"))
     };
     assert!(!has_checkpoint_after(66));
     assert!(has_checkpoint_after(10));
+}
+
+#[test]
+pub fn other_topics_do_not_wait_for_their_snapshot() {
+    let settings = [("log.retention.ms", "-1"), ("log.segment.bytes", "2100000")];
+    let mut site = site_of(1, config(limits(), &settings));
+    write(&mut site, 0..30_000);
+    // With so slow a CPU, they take as long as 900,000.
+    assert_no_stall_with(
+        || 60 * crate::heap::allocated().1,
+        site,
+        |env| async move {
+            let mut wire = Wire::connect(&env).await;
+            for _ in 0..20 {
+                wire.call(&produce(&TOPIC, 5_000), 12).await;
+            }
+            assert_eq!(ids(&wire.call(&describe(), 0).await).len(), 30_000);
+        },
+    );
 }

@@ -60,8 +60,23 @@ pub fn assert_no_stall<F: Future<Output = ()> + Send + 'static>(
     site: Site,
     neighbour: impl FnOnce(SimEnv) -> F,
 ) {
+    assert_no_stall_with(used_ns, site, neighbour);
+}
+
+/// The same with another measure of CPU time.
+pub fn assert_no_stall_with<F: Future<Output = ()> + Send + 'static>(
+    used_ns: fn() -> u64,
+    site: Site,
+    neighbour: impl FnOnce(SimEnv) -> F,
+) {
     let error = |it: ProduceResponse| it.responses[0].partition_responses[0].error_code;
-    assert_no_stall_of(site, (produce(&Str::from("load"), 10), 9), error, neighbour);
+    assert_no_stall_of(
+        used_ns,
+        site,
+        (produce(&Str::from("load"), 10), 9),
+        error,
+        neighbour,
+    );
 }
 
 /// The same with any request.
@@ -69,6 +84,7 @@ fn assert_no_stall_of<
     R: Request + Send + Sync + 'static,
     F: Future<Output = ()> + Send + 'static,
 >(
+    used_ns: fn() -> u64,
     mut site: Site,
     (request, version): (R, i16),
     error: fn(R::Response) -> i16,
@@ -217,7 +233,13 @@ pub fn transactions_do_not_wait_behind_groups() {
         transaction_timeout_ms: 60_000,
         ..Default::default()
     };
-    assert_no_stall_of(site, (request, 4), |it| it.error_code, delete_orders);
+    assert_no_stall_of(
+        used_ns,
+        site,
+        (request, 4),
+        |it| it.error_code,
+        delete_orders,
+    );
 }
 
 #[test]
@@ -384,6 +406,7 @@ pub fn a_line_for_metadata_leaves_the_memory_to_producers() {
     );
     let error = |it: ProduceResponse| it.responses[0].partition_responses[0].error_code;
     assert_no_stall_of(
+        used_ns,
         site_of(1_000, config),
         (large, 9),
         error,

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -30,7 +30,6 @@ const UNREAD: u32 = 1 << 31;
 
 #[derive(Clone, Debug)]
 pub struct TokioFile {
-    shared: Arc<Shared>,
     file: Arc<OpenFile>,
 }
 
@@ -51,8 +50,7 @@ pub(super) struct OpenFile {
     waiters: Mutex<Waiters>,
     /// The threads that cut and close the file.
     pool: Pool,
-    /// The counter of open files.
-    open_files: Arc<AtomicUsize>,
+    shared: Arc<Shared>,
 }
 
 impl OpenFile {
@@ -62,9 +60,9 @@ impl OpenFile {
         direct: bool,
         writable: bool,
         pool: Pool,
-        open_files: Arc<AtomicUsize>,
+        shared: Arc<Shared>,
     ) -> OpenFile {
-        open_files.fetch_add(1, Ordering::Relaxed);
+        shared.open_files.fetch_add(1, Ordering::Relaxed);
         OpenFile {
             fd: Some(fd),
             volume,
@@ -75,7 +73,7 @@ impl OpenFile {
             misses: AtomicU32::new(UNREAD),
             waiters: Mutex::default(),
             pool,
-            open_files,
+            shared,
         }
     }
 
@@ -236,7 +234,7 @@ impl Drop for OpenFile {
     /// Closes the descriptor on a disk thread. Closing the last descriptor of a deleted file frees
     /// its blocks, which takes milliseconds for a large file.
     fn drop(&mut self) {
-        let (fd, open_files) = (self.fd.take(), Arc::clone(&self.open_files));
+        let (fd, open_files) = (self.fd.take(), Arc::clone(&self.shared.open_files));
         self.pool.push(Box::new(move || {
             drop(fd);
             open_files.fetch_sub(1, Ordering::Relaxed);
@@ -245,9 +243,8 @@ impl Drop for OpenFile {
 }
 
 impl TokioFile {
-    pub(super) fn new(shared: Arc<Shared>, file: OpenFile) -> TokioFile {
+    pub(super) fn new(file: OpenFile) -> TokioFile {
         TokioFile {
-            shared,
             file: Arc::new(file),
         }
     }
@@ -297,7 +294,7 @@ impl File for TokioFile {
     ) -> impl Future<Output = io::Result<T>> + Send + 'static {
         let this = self.clone();
         async move {
-            let (shared, file) = (&this.shared, &this.file);
+            let (shared, file) = (&this.file.shared, &this.file);
             if file.direct && !(is_aligned(offset) && is_aligned(len as u64)) {
                 return Err(unaligned());
             }
@@ -382,7 +379,7 @@ impl File for TokioFile {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
             file.volume.readers.note_write(len);
-            if !file.direct && len <= this.shared.options.inline_write_bytes_max as u64 {
+            if !file.direct && len <= file.shared.options.inline_write_bytes_max as u64 {
                 return file.write_blocking(offset, &buffers);
             }
             let volume = Arc::clone(&file.volume);

@@ -230,17 +230,14 @@ impl Shared {
             return Err(io::ErrorKind::IsADirectory.into());
         }
         let volume = shared.volume(meta.dev(), path)?;
-        Ok(TokioFile::new(
+        Ok(TokioFile::new(OpenFile::new(
+            file.into(),
+            volume,
+            direct,
+            options.write,
+            shared.pool_of(path).clone(),
             Arc::clone(shared),
-            OpenFile::new(
-                file.into(),
-                volume,
-                direct,
-                options.write,
-                shared.pool_of(path).clone(),
-                Arc::clone(&shared.open_files),
-            ),
-        ))
+        )))
     }
 
     fn volume(&self, device: u64, path: &Path) -> io::Result<Arc<Volume>> {
@@ -287,6 +284,14 @@ impl Disk for TokioDisk {
         self.run(path, move |shared, path| {
             Shared::open(shared, path, options)
         })
+    }
+
+    fn compute<T: Send + 'static>(
+        &self,
+        dir: &Path,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
+        self.shared.pool_of(dir).run(work)
     }
 
     fn rename(

@@ -267,9 +267,9 @@ fn unsyncable(disk: &TokioDisk, dir: &Path) -> (TokioFile, Arc<Volume>) {
         false,
         true,
         disk.shared.pools.general.clone(),
-        Arc::clone(&disk.shared.open_files),
+        Arc::clone(&disk.shared),
     );
-    (TokioFile::new(Arc::clone(&disk.shared), open), volume)
+    (TokioFile::new(open), volume)
 }
 
 #[tokio::test]

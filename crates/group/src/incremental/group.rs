@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use metadata::SharedMap;
 use protocol::Str;
-use types::TimestampMs;
+use types::{SharedMap, TimestampMs};
 
 use super::Protocol;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metadata::SharedMap;
 use protocol::Str;
 use state_machine::With;
-use types::{Mono, NextOffset};
+use types::{Mono, NextOffset, SharedMap};
 
 use super::{Group, MemberState, Protocol};
 use crate::cause::Cause;

@@ -52,7 +52,7 @@ packed! { enum Input {
     15 Replicate { at, leader_epoch, base_offset, batch },
     16 TimedOut { token },
     17 ExpireProducers { from, after_ms },
-    18 CopiedExpired { producer_id },
+    18 CopiedExpired { batch },
 } }
 packed! { struct BatchMeta {
     last_offset_delta, producer_id, producer_epoch, base_sequence, transactional, control,

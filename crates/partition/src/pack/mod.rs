@@ -10,8 +10,10 @@ mod layouts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::SharedMap;
+
 /// Raise this when a list of fields changes. No other format can be read.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 
 pub trait Pack: Sized {
     fn pack(&self, out: &mut Vec<u8>);
@@ -137,16 +139,6 @@ impl Pack for String {
     }
 }
 
-impl<T: Pack> Pack for Box<T> {
-    fn pack(&self, out: &mut Vec<u8>) {
-        T::pack(self, out);
-    }
-
-    fn unpack(from: &mut &[u8]) -> Option<Self> {
-        T::unpack(from).map(Box::new)
-    }
-}
-
 impl<T: Pack> Pack for Option<T> {
     fn pack(&self, out: &mut Vec<u8>) {
         self.is_some().pack(out);
@@ -222,19 +214,25 @@ impl<T: Pack + Ord> Pack for BTreeSet<T> {
     }
 }
 
-impl<K: Pack + Ord, V: Pack> Pack for BTreeMap<K, V> {
-    fn pack(&self, out: &mut Vec<u8>) {
-        self.len().pack(out);
-        for (key, value) in self {
-            key.pack(out);
-            value.pack(out);
-        }
-    }
+macro_rules! packed_maps {
+    ($($map:ident),*) => {$(
+        impl<K: Pack + Ord + Clone, V: Pack + Clone> Pack for $map<K, V> {
+            fn pack(&self, out: &mut Vec<u8>) {
+                self.len().pack(out);
+                for (key, value) in self.iter() {
+                    key.pack(out);
+                    value.pack(out);
+                }
+            }
 
-    fn unpack(from: &mut &[u8]) -> Option<Self> {
-        unpack_items::<(K, V), _>(from)
-    }
+            fn unpack(from: &mut &[u8]) -> Option<Self> {
+                unpack_items::<(K, V), _>(from)
+            }
+        }
+    )*};
 }
+
+packed_maps!(BTreeMap, SharedMap);
 
 /// Each item takes at least one byte, so a wrong count reserves no memory.
 fn unpack_items<T: Pack, C: FromIterator<T>>(from: &mut &[u8]) -> Option<C> {

@@ -347,6 +347,7 @@ fn input(command: &str, args: &Args<'_>) -> Input {
             base_offset: Offset(args.or("base", args.must("at"))),
             batch: batch(args),
         },
+        "copied-expired" => Input::CopiedExpired { batch: batch(args) },
         "timed-out" => Input::TimedOut { token },
         "expire" => Input::ExpireProducers {
             from: ProducerId(0),

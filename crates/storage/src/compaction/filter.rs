@@ -20,15 +20,11 @@
 //! [`Filter::mapped`], because their keys are not known. After a batch that is damaged or cannot be
 //! decompressed, no tombstone expires, because that batch can have an older value of its key.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use partition::ProducerRow;
+use partition::ProducerState;
 use records::filter::{Filtered, emptied, retain_records};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
-use types::{
-    LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant, sometimes,
-};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
 
 use super::batch_keys::BatchKeys;
 use super::key_map::{Key, KeyMap};
@@ -41,7 +37,7 @@ pub(crate) struct Filter {
     /// The map of keys is full.
     pub(crate) is_full: bool,
     pub(crate) outcomes: Outcomes,
-    pub(crate) producers: LastBatches,
+    pub(crate) producers: ProducerState,
     /// The end of the last batch of the pass.
     pub(crate) end: NextOffset,
     /// The leader epoch of the previous batch.
@@ -191,39 +187,15 @@ impl Filter {
     /// Whether to keep the batch even without records.
     fn must_keep_empty(&self, header: &BatchHeader) -> bool {
         header.next_offset() == self.end && !mutant!("CMP-13")
-            || self.producers.has(header) && !mutant!("CMP-08")
-    }
-}
-
-/// The last batch of each producer.
-pub(crate) struct LastBatches(BTreeMap<ProducerId, Last>);
-
-enum Last {
-    /// The last batch with data ends with this record.
-    Data(Offset),
-    /// The producer has written nothing since its last marker. The marker has the epoch.
-    Marker(ProducerEpoch),
-}
-
-impl LastBatches {
-    pub(crate) fn new(producers: &[ProducerRow]) -> LastBatches {
-        let last = |entry: &ProducerRow| {
-            let last = match entry.last_offset.0 {
-                ..0 => Last::Marker(entry.producer_epoch),
-                _ => Last::Data(entry.last_offset),
-            };
-            (entry.producer_id, last)
-        };
-        LastBatches(producers.iter().map(last).collect())
+            || self.is_last_of_its_producer(header) && !mutant!("CMP-08")
     }
 
-    fn has(&self, header: &BatchHeader) -> bool {
-        match self.0.get(&header.producer_id) {
-            Some(Last::Data(last)) => header.last_offset() == *last,
-            Some(Last::Marker(epoch)) => {
-                header.attributes.is_control() && header.producer_epoch == *epoch
-            }
-            None => false,
-        }
+    fn is_last_of_its_producer(&self, header: &BatchHeader) -> bool {
+        let producer = self.producers.producer(header.producer_id);
+        producer.is_some_and(|it| match it.last() {
+            Some(last) => header.last_offset() == last.last_offset,
+            // The producer has written nothing since its last marker. The marker has the epoch.
+            None => header.attributes.is_control() && header.producer_epoch == it.producer_epoch,
+        })
     }
 }

@@ -18,12 +18,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use env::{Disk, Wall};
-use partition::ProducerRow;
+use partition::ProducerState;
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
 
 use super::CompactionError;
 use super::draft::Limits;
-use super::filter::{Filter, LastBatches};
+use super::filter::Filter;
 use super::key_map::KeyMap;
 use super::outcomes::Outcomes;
 use super::pass::{OldSegment, Pass, Replacement, Stats};
@@ -51,7 +51,7 @@ pub struct CompactionOrder {
     /// Whether all replicas are in sync. Otherwise tombstones and markers stay.
     pub is_fully_replicated: bool,
     /// The producers. The last batch of each is kept.
-    pub producers: Vec<ProducerRow>,
+    pub producers: ProducerState,
     /// The memory limit for keys.
     pub key_bytes_max: usize,
     /// How full the map of keys may get.
@@ -162,7 +162,7 @@ impl<D: Disk> Log<D> {
             mapped: dirt.from,
             is_full: false,
             outcomes: Outcomes::new(&[]),
-            producers: LastBatches::new(&order.producers),
+            producers: order.producers.clone(),
             end: dirt.end,
             epoch: LeaderEpoch(0),
             has_skipped: false,

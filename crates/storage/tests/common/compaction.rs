@@ -5,7 +5,7 @@ use std::future::{Future, ready};
 
 use bytes::Bytes;
 use env::Wall;
-use partition::ProducerRow;
+use partition::{ProducerRow, ProducerState};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use records::control::end_transaction_batch;
@@ -240,7 +240,7 @@ impl Model {
             now: Wall(self.time),
             stable: self.stable(),
             is_fully_replicated: self.is_fully_replicated,
-            producers: producers.map(entry).collect(),
+            producers: ProducerState::from_rows(Default::default(), producers.map(entry)),
             key_bytes_max,
             key_load: 0.9,
             secret: [7, 8],

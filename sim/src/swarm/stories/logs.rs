@@ -4,7 +4,10 @@ use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
-use super::steps::{ambush, calm_down, is_plain, node, plan, set, set_replicas, set_roles, stop};
+use super::steps::{
+    ambush, calm_down, has_spare_brokers, is_plain, node, operate, plan, set, set_replicas,
+    set_roles, steady_producer, stop, write_one_partition,
+};
 use crate::faults::Fault;
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
 use crate::faults::kinds::{AfterSync, FailSync, Kill, RollingRestart, StallDisk};
@@ -71,7 +74,38 @@ pub(super) const STORIES: &[Story] = &[
         suits: |it| it.cluster.second_log_dir && it.operator.is_some(),
         tell: move_logs,
     },
+    Story {
+        name: "idle-producers",
+        about: "producers expire and return, while their partition moves and a broker restarts",
+        nodes: 4,
+        suits: has_spare_brokers,
+        tell: expire_producers,
+    },
 ];
+
+fn expire_producers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // A retry that came later would be written twice.
+    const EXPIRATION_MS: u64 = 10_000;
+    calm_down(scenario);
+    (scenario.world.clocks, scenario.last_jump_ms) = (false, 0);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 2, 1);
+    write_one_partition(scenario, 3 * EXPIRATION_MS, 0);
+    set(scenario, "producer.id.expiration.ms", EXPIRATION_MS);
+    let idle = Producer {
+        // A broker takes any sequence from an expired producer, so a second batch could overtake.
+        in_flight: 1,
+        ..steady_producer(10, 100, 3 * EXPIRATION_MS / 2)
+    };
+    scenario.producers = vec![idle; 4];
+    scenario.producers.push(Producer {
+        sending: Sending::Fleeting,
+        ..steady_producer(200, 100, 500)
+    });
+    operate(scenario, &[Operation::Reassign], EXPIRATION_MS);
+    let (at_ms, broker) = (rng.below(scenario.storm_ms), rng.between(2, 4) as i32);
+    plan(scenario, at_ms, node(broker), Kill { down_ms: 200 }.into());
+}
 
 fn compact_and_delete(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     only_a_table(rng, scenario);

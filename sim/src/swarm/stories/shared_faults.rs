@@ -1,4 +1,4 @@
-//! Stories in which all brokers have the same fault, so that no election helps.
+//! Stories in which a fault hits all brokers or none, so that no election helps.
 
 use world::seed::{ChaCha8Rng, Draw};
 
@@ -8,10 +8,10 @@ use super::steps::{
     write_one_partition,
 };
 use crate::cluster::HANG_FROM_MS;
-use crate::faults::kinds::{Kill, SlowLinks, StallDisk};
+use crate::faults::kinds::{Kill, Pause, SlowLinks, StallDisk};
 use crate::faults::{Fault, Target};
 use crate::oracles::elections::{
-    BUSY_PAUSE_MS, BUSY_RECORDS, BYTES_PER_SECOND_MIN, NOTICE_MS, SESSION_MS,
+    BUSY_PAUSE_MS, BUSY_RECORDS, BYTES_PER_SECOND_MIN, LONG_PAUSE_MS, NOTICE_MS, SESSION_MS,
 };
 use crate::scenario::{Role, Scenario};
 
@@ -30,7 +30,23 @@ pub(super) const STORIES: &[Story] = &[
         suits: has_spare_brokers,
         tell: hang_all_disks,
     },
+    Story {
+        name: "paused-controller",
+        about: "the only controller stands still until all sessions are over",
+        nodes: 4,
+        suits: has_spare_brokers,
+        tell: pause_the_controller,
+    },
 ];
+
+fn pause_the_controller(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let pause = Pause {
+        ms: rng.between(LONG_PAUSE_MS, 2 * SESSION_MS),
+        clock_goes_on: true,
+    };
+    hit_only(scenario, node(1), pause.into());
+    scenario.producers = vec![steady_producer(BUSY_RECORDS, 100, BUSY_PAUSE_MS)];
+}
 
 fn slow_links(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let bytes_per_second = rng.between(BYTES_PER_SECOND_MIN, 2 * BYTES_PER_SECOND_MIN);
@@ -53,6 +69,10 @@ fn hang_all_disks(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 }
 
 fn hit_all_brokers(scenario: &mut Scenario, fault: Fault) {
+    hit_only(scenario, Target::Nodes(vec![2, 3, 4]), fault);
+}
+
+fn hit_only(scenario: &mut Scenario, on: Target, fault: Fault) {
     calm_down(scenario);
     let world = &mut scenario.world;
     (world.clocks, world.scheduling, world.buggify) = (false, false, false);
@@ -61,5 +81,5 @@ fn hit_all_brokers(scenario: &mut Scenario, fault: Fault) {
     write_one_partition(scenario, HANG_FROM_MS + 3 * SESSION_MS, 0);
     set(scenario, "broker.session.timeout.ms", SESSION_MS);
     set(scenario, "replica.lag.time.max.ms", 3 * SESSION_MS);
-    plan(scenario, HANG_FROM_MS, Target::Nodes(vec![2, 3, 4]), fault);
+    plan(scenario, HANG_FROM_MS, on, fault);
 }

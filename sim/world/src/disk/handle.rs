@@ -9,7 +9,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use env::{
-    AlignedBuf, Allocation, Disk, DiskBuffer, DiskEntry, File, OpenMode, OpenOptions, SyncKind,
+    AlignedBuf, Allocation, Disk, DiskBuffer, DiskEntry, File, OpenMode, OpenOptions, Spawner,
+    SyncKind,
 };
 
 use crate::disk::calls::{Call, Reply, Request};
@@ -19,6 +20,7 @@ use crate::executor::Due;
 use crate::node::NodeId;
 use crate::seed::Draw;
 use crate::shared::{Core, Handle};
+use crate::spawner::SimSpawner;
 use crate::tap::{FileId, Tapped};
 use crate::trace::Event;
 
@@ -352,6 +354,15 @@ impl Disk for SimDisk {
                 write: options.write,
             })))
         }
+    }
+
+    fn compute<T: Send + 'static>(
+        &self,
+        _dir: &Path,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send + 'static {
+        let spawner = SimSpawner(self.0.handle.clone());
+        async move { spawner.offload("disk", work).await }
     }
 
     fn rename(

@@ -1,12 +1,13 @@
 //! A sorted map whose copies share memory.
 //!
-//! Handlers read an image while the next one is made. The map consists of chunks. A change copies
+//! Others can read a copy while the owner goes on. The map consists of chunks. A change copies
 //! one chunk and the list of chunks. To compare two maps, only chunks that they do not share are
 //! compared.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Small enough to copy with every change, large enough to keep the list of chunks short.
@@ -41,7 +42,7 @@ impl<K, V> SharedMap<K, V> {
         self.len == 0
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + Clone {
         let entries = self.chunks.iter().flat_map(|chunk| chunk.iter());
         entries.map(|(key, value)| (key, value))
     }
@@ -105,7 +106,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         let at = self.chunk_of(&key);
         let chunks = Arc::make_mut(&mut self.chunks);
         if chunks.is_empty() {
-            chunks.push(Arc::default());
+            chunks.push(Arc::new(Vec::with_capacity(1)));
         }
         let chunk = Arc::make_mut(&mut chunks[at]);
         match chunk.binary_search_by(|(known, _)| known.cmp(&key)) {
@@ -113,9 +114,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             Err(place) => {
                 chunk.insert(place, (key, value));
                 self.len += 1;
-                if chunk.len() > CHUNK_MAX {
-                    let upper = chunk.split_off(CHUNK_MAX / 2);
-                    chunks.insert(at + 1, Arc::new(upper));
+                if chunk.len() == CHUNK_MAX {
+                    // Rising keys never fill the lower half again, so it gets no spare memory.
+                    let lower = chunk.drain(..CHUNK_MAX / 2).collect();
+                    chunks.insert(at, Arc::new(lower));
                 }
                 None
             }
@@ -157,6 +159,17 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             chunks.remove(at);
         }
         Some(value)
+    }
+
+    pub fn retain(&mut self, keep: impl Fn(&V) -> bool) {
+        Arc::make_mut(&mut self.chunks).retain_mut(|chunk| {
+            let kept = chunk.iter().filter(|(_, value)| keep(value)).count();
+            self.len -= chunk.len() - kept;
+            if (1..chunk.len()).contains(&kept) {
+                Arc::make_mut(chunk).retain(|(_, value)| keep(value));
+            }
+            kept > 0
+        });
     }
 }
 
@@ -261,6 +274,26 @@ impl<K: Ord, V: PartialEq> PartialEq for SharedMap<K, V> {
 
 impl<K: Ord, V: Eq> Eq for SharedMap<K, V> {}
 
+impl<K: Ord, V: Ord> PartialOrd for SharedMap<K, V> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<K: Ord, V: Ord> Ord for SharedMap<K, V> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.iter().cmp(other.iter())
+    }
+}
+
+/// Equal maps can have different chunks.
+impl<K: Hash, V: Hash> Hash for SharedMap<K, V> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.len.hash(state);
+        self.iter().for_each(|entry| entry.hash(state));
+    }
+}
+
 impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = SharedMap::default();
@@ -280,8 +313,10 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SharedMap<K, V> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::hash::BuildHasher;
 
     use proptest::prelude::*;
+    use rustc_hash::FxBuildHasher;
 
     use super::*;
 
@@ -329,8 +364,22 @@ mod tests {
                 .collect();
             prop_assert_eq!(found, expected);
             prop_assert_eq!(kept.0 == map, kept.1 == model);
-            prop_assert_eq!(&map, &model.into_iter().collect());
+            prop_assert_eq!(kept.0.cmp(&map), kept.1.cmp(&model));
+            let rebuilt: SharedMap<_, _> = model.clone().into_iter().collect();
+            prop_assert_eq!(&map, &rebuilt);
+            prop_assert_eq!(FxBuildHasher.hash_one(&map), FxBuildHasher.hash_one(&rebuilt));
+
+            map.retain(|value| *value != 1);
+            model.retain(|_, value| *value != 1);
+            same(&map, &model);
         }
+    }
+
+    #[test]
+    fn rising_keys_waste_no_memory() {
+        let map: SharedMap<u32, u32> = (0..10_000).map(|key| (key, key)).collect();
+        let places: usize = map.chunks.iter().map(|chunk| chunk.capacity()).sum();
+        assert!(places < map.len() + CHUNK_MAX, "{places}");
     }
 
     /// A change copies only one or two chunks, however large the map is.
