@@ -115,8 +115,10 @@ impl Architecture {
         }
         let target = self.target();
         let prefix = format!("CARGO_TARGET_{}", target.to_uppercase().replace('-', "_"));
+        // Frame pointers make the program smaller, and let profilers show its stacks.
+        let always = ["-Ctarget-feature=+crt-static", "-Cforce-frame-pointers=yes"];
         // A list, because a path can have spaces.
-        let flags = [&["-Ctarget-feature=+crt-static"], flags].concat();
+        let flags = [&always, flags].concat();
         let mut cargo = crate::as_from_a_shell(env!("CARGO"));
         // With `--target`, the flags do not reach procedural macros, which cannot be static.
         cargo

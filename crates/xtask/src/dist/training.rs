@@ -16,6 +16,10 @@ const HOT_COUNT: u32 = 10_000;
 /// where code without a profile calls a hot function.
 const LESS_INLINING: &str = "-Cllvm-args=-hot-callsite-threshold=300 -inlinehint-threshold=50";
 
+/// Orders the blocks of cold functions so that they need fewer jumps. The limit bounds the time for that.
+const SMALL_LAYOUT: &str =
+    "-Cllvm-args=-apply-ext-tsp-for-size -ext-tsp-block-placement-max-blocks=3000";
+
 /// The counts must fit the hot functions as they are compiled later.
 const ALL_FOR_SPEED: &str = "-Cllvm-args=-force-remove-attribute=optsize";
 
@@ -42,7 +46,7 @@ pub(super) fn build(root: &Path, target: &Path, architecture: Architecture) -> R
             &format!("-Cprofile-use={}", profile.display()),
             LESS_INLINING,
         ],
-        &[&format!("@{}", list.display())],
+        &[&format!("@{}", list.display()), SMALL_LAYOUT],
     )
 }
 
