@@ -26,7 +26,7 @@ impl Controller {
         now: Mono,
     ) -> BrokerRegistrationResponse {
         let id = BrokerId(request.broker_id);
-        let registered = self.register(request, draft, sessions.is_alive(id, now));
+        let registered = self.register(request, draft, sessions.is_alive(id));
         if registered.is_ok() {
             self.renew_session(sessions, id, now);
         }

@@ -31,8 +31,9 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    pub fn is_alive(&self, id: BrokerId, now: Mono) -> bool {
-        self.ends.get(&id).is_some_and(|end| now < *end)
+    /// A session lasts until its timer has fired. That timer waits after a pause of the controller.
+    pub fn is_alive(&self, id: BrokerId) -> bool {
+        self.ends.contains_key(&id)
     }
 
     pub fn end(&mut self, id: BrokerId) {
@@ -61,10 +62,10 @@ impl Controller {
     }
 
     pub(crate) fn expire_sessions(&self, draft: &mut Draft, sessions: &mut Sessions, now: Mono) {
-        let mut expired: Vec<BrokerId> = sessions.ends.keys().copied().collect();
+        let ended = sessions.ends.extract_if(.., |_, end| *end <= now);
+        let mut expired: Vec<BrokerId> = ended.map(|(id, _)| id).collect();
         // A single node that was suspended does not fence itself.
-        expired.retain(|id| !sessions.is_alive(*id, now) && !self.is_single_node(*id));
-        sessions.ends.retain(|_, end| now < *end);
+        expired.retain(|id| !self.is_single_node(*id));
         sometimes!(Common: "the session of a broker expires" if !expired.is_empty());
         self.fence(
             draft,

@@ -129,6 +129,14 @@ fn a_replica_that_could_not_write_is_eligible_again_when_it_can() {
 }
 
 #[test]
+fn a_pause_of_the_controller_does_not_free_the_id_of_a_broker() {
+    let mut host = Host::cluster(&[]);
+    host.pause(60_000);
+    let error = host.start_with(1, |it| it.log_dirs = vec![NEW_DISK]);
+    assert_eq!(error, ErrorCode::DUPLICATE_BROKER_REGISTRATION);
+}
+
+#[test]
 fn an_empty_disk_does_not_lead() {
     let mut host = Host::cluster(&[]);
     host.set(TOPIC, "t", "min.insync.replicas", "1");

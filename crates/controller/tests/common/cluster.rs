@@ -95,6 +95,11 @@ impl Host {
         }
     }
 
+    /// Time passes, and no timer fires.
+    pub fn pause(&mut self, ms: i64) {
+        self.now.mono = self.now.mono.after_ms(ms);
+    }
+
     pub fn create(
         &mut self,
         name: &str,
