@@ -145,7 +145,11 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             .binary_search_by(|(known, _)| known.borrow().cmp(key))
             .ok()?;
         let chunks = Arc::make_mut(&mut self.chunks);
-        let (_, value) = Arc::make_mut(&mut chunks[at]).remove(place);
+        let chunk = Arc::make_mut(&mut chunks[at]);
+        let (_, value) = chunk.remove(place);
+        if chunk.len() < chunk.capacity() / 4 {
+            chunk.shrink_to_fit();
+        }
         self.len -= 1;
         // Join small neighbours. Otherwise the list of chunks would stay long after the map has
         // shrunk.
