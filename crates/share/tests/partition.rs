@@ -90,7 +90,7 @@ fn a_lock_ends_unless_it_is_renewed() {
     assert_eq!(q.ack("a", (1, 1), &[RENEW]), "ok");
     assert_eq!(q.at(29_999), "");
     assert_eq!(q.at(30_000), "write from 0, 0-0 Available#1");
-    assert_eq!(q.core.deadline(), Some(Mono(0).after_ms(50_000)));
+    assert_eq!(q.core.deadline(q.now()), Some(Mono(0).after_ms(50_000)));
     assert_eq!(q.take("b", 2), "0-0#2");
     assert_eq!(q.ack("a", (0, 0), &[ACCEPT]), "INVALID_RECORD_STATE");
 
@@ -288,7 +288,7 @@ fn a_record_waits_for_its_header_and_for_the_delay_of_its_topic() {
     assert_eq!([malformed(0), malformed(2)], [Some(Offset(1)), None]);
     assert_eq!(q.take("a", 9), "");
     for (ms, expected) in [(100, "1-1#1"), (400, "2-2#1"), (900, "0-0#1")] {
-        assert_eq!(q.core.deadline(), Some(Mono(0).after_ms(ms)));
+        assert_eq!(q.core.deadline(q.now()), Some(Mono(0).after_ms(ms)));
         q.at(ms);
         assert_eq!(q.take("a", 9), expected);
     }
@@ -373,7 +373,7 @@ fn a_deleted_record_keeps_its_place_until_it_has_its_dead_letter() {
 fn an_operator_sees_and_releases_what_a_member_holds() {
     let mut q = queue_of(4, |it| it.backoff_ms = 9_000);
     let _ = (q.take("a", 2), q.at(1_000), q.take("b", 1), q.at(3_000));
-    let rows = q.core.in_flight(q.now().mono).into_iter().map(|it| {
+    let rows = q.core.in_flight(q.now()).into_iter().map(|it| {
         let seconds = (it.held.as_secs(), it.remaining.as_secs());
         format!("{:?} {:?} {} {seconds:?}", it.offsets, it.state, it.member)
     });
@@ -384,7 +384,7 @@ fn an_operator_sees_and_releases_what_a_member_holds() {
     ];
     assert_eq!(rows.collect::<Vec<_>>(), expected);
     let selection = &Selection::new(Some(Str::from_static("a")), Acknowledgements::default());
-    assert_eq!(q.core.selected(q.now().mono, selection)[0].offsets, 0..2);
+    assert_eq!(q.core.selected(q.now(), selection)[0].offsets, 0..2);
     q.step(Input::Release {
         token: 0,
         selection,
@@ -404,7 +404,7 @@ fn a_delay_ends_for_good_if_an_operator_names_the_record() {
         (None, named, 1),
     ] {
         let selection = &Selection::new(member, offsets);
-        assert_eq!(q.core.selected(q.now().mono, selection).len(), expected);
+        assert_eq!(q.core.selected(q.now(), selection).len(), expected);
         q.step(Input::Release {
             token: 0,
             selection,

@@ -5,18 +5,22 @@
 //!
 //! The file is only a shortcut. Recovery uses it if the checksum chain leads from it to the next
 //! waypoint, and if nothing after it is damaged. Otherwise recovery reads the whole segment, and
-//! deletes the file. So a truncation does not have to know about it.
+//! deletes the file.
+//!
+//! Producers wait while a replica truncates, and a truncation ends with a recovery. So a log also
+//! keeps two recent checkpoints in memory, and a truncation writes the last one that stays.
 
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use env::Disk;
 use partition::{EpochCache, EpochEntry, LogState, ProducerState};
-use types::{LeaderEpoch, Offset, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, mutant, sometimes};
 
 use crate::directory::Directory;
 use crate::expectation::Expectation;
 use crate::index::{IndexBuilder, SegmentIndex};
+use crate::job::{Failure, replace};
 use crate::log::{Health, Log};
 use crate::names;
 use crate::producer_snapshot;
@@ -86,26 +90,36 @@ impl Checkpoint {
     }
 }
 
-/// A checkpoint before upkeep has encoded it.
-pub(crate) struct Unwritten {
+/// A checkpoint without the indexes, which only grow. So it costs little.
+#[derive(Clone)]
+struct Note {
     block_crc: u32,
     marker: CleanMarker,
     epochs: Bytes,
     producers: ProducerState,
+}
+
+/// A checkpoint before it is encoded.
+pub(crate) struct Unwritten {
+    note: Note,
     index: SegmentIndex,
     index_seed: u32,
 }
 
 impl Unwritten {
-    pub(crate) fn estimated_bytes(&self) -> usize {
-        estimated_bytes(&self.index, &self.producers)
+    /// It is only a shortcut, so a lack of space is no error.
+    pub(crate) async fn write<D: Disk>(self: Arc<Self>, dir: &Directory<D>) -> Result<(), Failure> {
+        let size = estimated_bytes(&self.index, &self.note.producers);
+        let bytes = dir.compute(size, move || self.encode()).await;
+        let written = replace(dir, names::CHECKPOINT, &bytes).await;
+        written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    fn encode(&self) -> Bytes {
         let parts = [
-            Bytes::from(self.marker.encode()),
-            self.epochs.clone(),
-            producer_snapshot::encode(self.producers.rows()),
+            Bytes::from(self.note.marker.encode()),
+            self.note.epochs.clone(),
+            producer_snapshot::encode(self.note.producers.rows()),
             self.index.encode_offsets(),
             self.index.encode_times(),
             self.index.encode_txns(),
@@ -114,7 +128,7 @@ impl Unwritten {
         let bytes: usize = parts.iter().map(|part| 8 + part.len()).sum();
         let mut out = Vec::with_capacity(4 + 4 + bytes + 4);
         out.put_u32(MAGIC);
-        out.put_u32(self.block_crc);
+        out.put_u32(self.note.block_crc);
         for part in parts {
             out.put_u64(part.len() as u64);
             out.put_slice(&part);
@@ -137,6 +151,8 @@ pub(crate) struct Checkpoints {
     /// Its content, until upkeep has taken it.
     waiting: Option<Arc<Unwritten>>,
     clean_start: Option<Mark>,
+    /// For a truncation, the older first. It is not after the high watermark.
+    recent: Vec<Note>,
 }
 
 impl Checkpoints {
@@ -167,13 +183,66 @@ impl<D: Disk> Log<D> {
         if since < distance.max(1) || is_closed || self.health != Health::Online {
             return false;
         }
-        let block_crc = records::crc32c(self.tail.last_block());
-        self.checkpoints = Checkpoints {
-            newest: Some(end),
-            waiting: Some(Arc::new(self.unwritten_checkpoint(state, block_crc))),
-            clean_start: None,
-        };
+        self.checkpoints.waiting = Some(self.with_indexes(self.note(state)));
+        (self.checkpoints.newest, self.checkpoints.clean_start) = (Some(end), None);
         true
+    }
+
+    /// Like [`Log::checkpoint`], but only a truncation writes this one.
+    pub fn checkpoint_in_memory(
+        &mut self,
+        state: &LogState,
+        distance: u32,
+        high_watermark: NextOffset,
+    ) {
+        let last = self.recent_checkpoints().next();
+        let (end, file) = (
+            self.tail.mark(),
+            self.checkpoints.newest.or(self.checkpoints.clean_start),
+        );
+        let nearest = last.or(file.filter(|it| it.segment == end.segment));
+        let since = end.position - nearest.map_or(0, |it| it.position);
+        // Appends copy the producers that they share with it.
+        if since < distance.max(1)
+            || (distance > 0
+                && (since as usize) < producer_snapshot::estimated_bytes(&state.producers))
+            || last.is_some_and(|last| last.offset > high_watermark)
+            || self.housekeeping.has_clean_marker()
+            || self.health != Health::Online
+            || mutant!("STO-cut-reads-all/b")
+        {
+            return;
+        }
+        let (note, older) = (self.note(state), self.checkpoints.recent.pop());
+        self.checkpoints.recent = older.into_iter().chain([note]).collect();
+    }
+
+    /// Otherwise a slow log would keep expired producers in memory.
+    pub fn forget_checkpoints_in_memory(&mut self) {
+        self.checkpoints.recent = Vec::new();
+    }
+
+    /// The places of those in the active segment, the newer first.
+    pub(crate) fn recent_checkpoints(&self) -> impl Iterator<Item = Mark> {
+        let marks = self.checkpoints.recent.iter().map(|it| it.marker.end.mark);
+        marks
+            .rev()
+            .filter(|it| it.segment == self.tail.mark().segment)
+    }
+
+    /// Writes the last checkpoint that a truncation to `to` leaves. The whole log must be durable.
+    pub(crate) async fn write_checkpoint_before(&self, to: NextOffset) -> Result<(), Failure> {
+        let stays = |mark: &Mark| mark.offset <= to;
+        let written = self.checkpoints.newest.filter(stays).map(|it| it.offset);
+        let best = self.recent_checkpoints().find(stays);
+        let best = best.filter(|it| Some(it.offset) > written);
+        match (self.checkpoints.recent.iter()).find(|it| Some(it.marker.end.mark) == best) {
+            Some(note) => {
+                sometimes!(Rare: "a truncation writes a checkpoint");
+                self.with_indexes(note.clone()).write(&self.dir).await
+            }
+            None => Ok(()),
+        }
     }
 
     /// Whether the log has grown by less than `distance` since a start after a clean stop. Such a start
@@ -191,7 +260,7 @@ impl<D: Disk> Log<D> {
         estimated_bytes(self.segments.active().builder().index(), &state.producers)
     }
 
-    fn unwritten_checkpoint(&self, state: &LogState, block_crc: u32) -> Unwritten {
+    fn note(&self, state: &LogState) -> Note {
         let marker = self.marker();
         let end = marker.end.mark;
         let mut epochs = Vec::new();
@@ -202,14 +271,22 @@ impl<D: Disk> Log<D> {
                 epochs.put_i64(entry.start.0);
             }
         }
-        Unwritten {
-            block_crc,
+        Note {
+            block_crc: records::crc32c(self.tail.last_block()),
             marker,
             epochs: epochs.into(),
             producers: state.producers.clone(),
-            index: self.segments.active().builder().index().clone(),
-            index_seed: self.dir.index_seed(end.chain),
         }
+    }
+
+    fn with_indexes(&self, note: Note) -> Arc<Unwritten> {
+        let mut builder = self.segments.active().builder().clone();
+        builder.restore(note.marker.end.index);
+        Arc::new(Unwritten {
+            index: builder.into_index(),
+            index_seed: self.dir.index_seed(note.marker.end.mark.chain),
+            note,
+        })
     }
 
     /// Scans the active segment from the checkpoint on. `None` if it must be read from its start.

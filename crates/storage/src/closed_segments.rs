@@ -147,9 +147,12 @@ impl<D: Disk> Log<D> {
             self.config.index_interval_bytes,
         )
         .await;
-        let index = index.map_err(StorageError::io(&path))?;
+        let mut index = index.map_err(StorageError::io(&path))?;
         if index.tags.is_empty() {
             return Ok(false);
+        }
+        if !mutant!("STO-indexes/e") {
+            confirm_aborts(&self.dir, row, &mut index).await;
         }
         sometimes!(Uncommon: "recovery rebuilds an index");
         self.segments.set_index(row.base, index);

@@ -14,6 +14,9 @@ use crate::state::{Mark, SegmentRow};
 use crate::tail::Place;
 use crate::transactions::unstable;
 
+/// Fetches, checkpoints and the close of a segment copy its aborted transactions. These have 1.7 MB.
+const ABORTS_MAX: usize = 50_000;
+
 pub(crate) type FileCell<D> = Arc<ReadFile<D>>;
 
 /// The file of a segment, as its readers share it. The first reader opens it.
@@ -337,6 +340,7 @@ impl<D: Disk> Active<D> {
         size > u64::from(config.segment_bytes)
             || waited > config.segment_ms
             || self.builder.index_bytes() + 8 > config.index_max_bytes as usize
+            || self.builder.index().txns.len() >= ABORTS_MAX
             || !self.can_index(batch)
     }
 

@@ -203,9 +203,11 @@ impl Tail {
     }
 
     /// The last, partly filled block.
-    pub fn last_block(&mut self) -> &[u8] {
-        self.freeze();
-        &self.carry
+    pub fn last_block(&self) -> &[u8] {
+        self.filling.as_ref().map_or(&self.carry, |it| {
+            let used = (it.end - it.aligned_start) as usize;
+            &it.buffer.as_ref()[used - (it.end % BLOCK) as usize..used]
+        })
     }
 
     /// Starts a new segment. The next append goes to its first byte.

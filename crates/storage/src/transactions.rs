@@ -147,7 +147,8 @@ impl<D: Disk> AbortedPlan<D> {
             return Ok(out);
         }
         let upto = end_of_read(read).unwrap_or(self.upto);
-        for plan in &self.closed {
+        // The plan did not know where the read ends.
+        for plan in self.closed.iter().filter(|it| it.row.unstable < upto.0) {
             out.extend(overlapping(&plan.index().await?.txns, self.from, upto));
         }
         out.extend(overlapping(&self.active, self.from, upto));

@@ -11,7 +11,7 @@
 //!
 //! A start after a crash runs the same step 3. Indexes, leader epochs and producers are rebuilt by
 //! recovery, so no other code has to take them back. Recovery reads the last segment from
-//! its checkpoint on, or all of it if the checkpoint lies after the new end.
+//! its checkpoint on. Step 1 writes a recent one, if the log has one before the new end.
 
 use std::io;
 
@@ -62,6 +62,8 @@ impl<D: Disk> Log<D> {
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
         let log = self.match_files(now).await?;
+        let written = log.write_checkpoint_before(to).await;
+        written.map_err(|it| it.at(log.dir()))?;
         log.cut_until_stored(&Cut::To(to), now).await
     }
 
@@ -179,10 +181,14 @@ impl<D: Disk> Log<D> {
             return Vec::new();
         }
         let position = active.builder().index().position(to.0 - 1 - row.base);
-        self.progress.waypoints_before(Mark {
+        let mut waypoints = self.progress.waypoints_before(Mark {
             position,
             ..self.tail.mark()
-        })
+        });
+        let nearer = waypoints.last().map_or(0, |it| it.position) + 1..position;
+        let mut recent = self.recent_checkpoints().map(Waypoint::from);
+        waypoints.extend(recent.find(|it| nearer.contains(&it.position)));
+        waypoints
     }
 
     /// The new chain has only proven batches, so recovery refuses the stretches with other bytes.

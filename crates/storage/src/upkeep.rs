@@ -277,12 +277,7 @@ impl Upkeep {
             completed.removals += 1;
         }
         if let Some(checkpoint) = self.checkpoint.clone() {
-            let bytes = dir
-                .compute(checkpoint.estimated_bytes(), move || checkpoint.encode())
-                .await;
-            // It is only a shortcut, so a lack of space does not stop the log.
-            let written = replace(dir, names::CHECKPOINT, &bytes).await;
-            written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })?;
+            checkpoint.write(dir).await?;
         }
         Ok(())
     }

@@ -259,6 +259,10 @@ const MUTANTS: &[(&str, Check)] = &[
         checkpoints::a_truncation_reads_only_the_end_of_its_segment,
     ),
     (
+        "STO-cut-reads-all/b",
+        checkpoints::a_truncation_reads_only_the_end_of_its_segment,
+    ),
+    (
         "STO-indexes",
         costs::recovery_reads_no_index_of_a_closed_segment,
     ),
@@ -267,7 +271,14 @@ const MUTANTS: &[(&str, Check)] = &[
         "STO-indexes/c",
         compaction::crashes_while_segments_are_replaced,
     ),
-    ("STO-indexes/d", damage::a_rebuilt_index_keeps_the_aborts),
+    (
+        "STO-indexes/d",
+        damage::a_read_that_rebuilds_an_index_keeps_the_aborts,
+    ),
+    (
+        "STO-indexes/e",
+        damage::a_recovery_that_rebuilds_an_index_keeps_the_aborts,
+    ),
     (
         "STO-late-rename",
         owners::a_slow_deletion_does_not_hit_a_new_topic_of_that_name,

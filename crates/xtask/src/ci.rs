@@ -85,6 +85,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-passed-over/b", "sim/seeds/46.toml"),
     ("OWN-searches/c", "sim/seeds/a0.toml"),
     ("OWN-zero-limit", "sim/seeds/fetch-limits.toml"),
+    ("SHR-clock", "sim/seeds/sleeping-queue.toml"),
     ("SHR-stopping", "sim/seeds/950223b.toml"),
 ];
 

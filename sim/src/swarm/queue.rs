@@ -88,5 +88,8 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for _ in 0..rng.below(if is_alone { 5 } else { 2 }) {
         stall_an_append(rng, scenario, PowerLoss { down_ms: 10 }.into());
     }
+    if queue.delay_ms > 0 && rng.chance(300_000) {
+        scenario.faults.push(Queue::sleep(rng.between(500, 3_000)));
+    }
     scenario.queue = Some(queue);
 }

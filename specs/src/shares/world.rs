@@ -393,7 +393,8 @@ impl World {
     }
 
     fn expire(&mut self, leader: usize) -> Option<()> {
-        let deadline = self.leaders[leader].core.as_ref()?.deadline();
+        let it = &self.leaders[leader];
+        let deadline = it.core.as_ref()?.deadline(clocks(it.now));
         // No run takes so long.
         self.advance(leader, deadline.filter(|at| *at < Mono(u64::MAX))?)
     }
@@ -449,10 +450,9 @@ impl World {
         step: impl FnOnce(&mut SharePartition, Now, &mut Vec<Effect>),
     ) -> Option<Vec<Effect>> {
         let (it, mut effects) = (&mut *self.leaders[leader], Vec::new());
-        let (core, mono) = (it.core.as_mut()?, it.now);
-        let wall = Wall(mono.since(Mono(0)).as_millis() as i64);
-        step(core, Now { mono, wall }, &mut effects);
-        let unfinished = core.in_flight(mono).into_iter().flat_map(|it| it.offsets);
+        let (core, now) = (it.core.as_mut()?, clocks(it.now));
+        step(core, now, &mut effects);
+        let unfinished = core.in_flight(now).into_iter().flat_map(|it| it.offsets);
         (self.broken).unless(unfinished.count() as i64 <= UNFINISHED_MAX, BOUNDED);
         for effect in &effects {
             let it = &mut *self.leaders[leader];
@@ -493,4 +493,9 @@ impl World {
             }
         }
     }
+}
+
+fn clocks(mono: Mono) -> Now {
+    let wall = Wall(mono.since(Mono(0)).as_millis() as i64);
+    Now { mono, wall }
 }

@@ -14,6 +14,8 @@ const BUSY_DISTANCE: u32 = 64 << 20;
 const SLOW_DISTANCE: u32 = 1 << 20;
 /// Both must also have grown by so many times the size of the checkpoint.
 const GROWTH_MIN: usize = 8;
+/// The distance of the checkpoints in memory. A truncation reads about so much, twice.
+const MEMORY_DISTANCE: u32 = 1 << 20;
 /// A checkpoint can have megabytes, so the slow logs of a shard take turns.
 const PAUSE_MS: i64 = 100;
 
@@ -39,6 +41,12 @@ impl<E: Env> Shard<E> {
             let Some(Slot::Open(hosted)) = self.slots.get_mut(&id) else {
                 continue;
             };
+            let Partition {
+                replica, driver, ..
+            } = &mut hosted.partition;
+            if replica.high_watermark() == replica.log_end() {
+                driver.log.forget_checkpoints_in_memory();
+            }
             let distance = hosted.partition.checkpoint_distance(SLOW_DISTANCE);
             if hosted.partition.checkpoint(distance) {
                 self.work.dirty.push(id);
@@ -53,11 +61,14 @@ impl<E: Env> Partition<E> {
     /// Called after each disk operation.
     pub fn checkpoint_if_far(&mut self, work: &Work<E>) {
         let is_early = work.env.buggify("early checkpoint");
-        let distance = if is_early {
-            0
-        } else {
-            self.checkpoint_distance(BUSY_DISTANCE)
+        let (distance, in_memory) = match is_early {
+            true => (0, 0),
+            false => (self.checkpoint_distance(BUSY_DISTANCE), MEMORY_DISTANCE),
         };
+        if self.is_in_step() {
+            let (state, committed) = (self.replica.log_state(), self.replica.high_watermark());
+            (self.driver.log).checkpoint_in_memory(state, in_memory, committed);
+        }
         // Otherwise the first write after a restart would cause one in each large log.
         if !self.driver.log.is_near_clean_start(distance) {
             self.checkpoint(distance);
@@ -76,8 +87,11 @@ impl<E: Env> Partition<E> {
 
     /// Returns whether the last one was at least `distance` bytes back, and a new one is noted.
     fn checkpoint(&mut self, distance: u32) -> bool {
-        // Otherwise the state of the replica may not be that of the log.
-        let is_in_step = self.driver.is_sound() && self.cut.is_none() && !self.replica.is_offline();
-        is_in_step && (self.driver.log).checkpoint(self.replica.log_state(), distance)
+        self.is_in_step() && (self.driver.log).checkpoint(self.replica.log_state(), distance)
+    }
+
+    /// Whether the state of the replica is that of the log.
+    fn is_in_step(&self) -> bool {
+        self.driver.is_sound() && self.cut.is_none() && !self.replica.is_offline()
     }
 }

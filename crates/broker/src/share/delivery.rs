@@ -97,6 +97,8 @@ struct Task<E: Env> {
     isolation: Isolation,
     /// `None` until the state has been read.
     core: Option<SharePartition>,
+    /// The last core, while the state is read again.
+    old_core: Option<SharePartition>,
     state_epoch: i32,
     jobs: FuturesUnordered<BoxFuture<'static, Done>>,
     fetches: Fetches,
@@ -123,6 +125,7 @@ pub(super) fn start<E: Env>(
         settings: Settings::default(),
         isolation: Isolation::Uncommitted,
         core: None,
+        old_core: None,
         state_epoch: 0,
         jobs: FuturesUnordered::new(),
         fetches: Fetches::default(),
@@ -176,22 +179,22 @@ impl<E: Env> Task<E> {
                     Err(_) => break,
                 }
             }
-            let now = self.now().mono;
-            if self.deadline().is_some_and(|at| at <= now) {
+            let now = self.now();
+            if self.deadline(now).is_some_and(|at| at <= now.mono) {
                 self.step(Input::Timer);
             }
-            let next_turn = self.start_read(now);
-            if self.leave_if_idle(now) {
+            let next_turn = self.start_read(now.mono);
+            if self.leave_if_idle(now.mono) {
                 return Ok(());
             }
-            let others = next_turn.into_iter().chain(self.deadline());
+            let others = next_turn.into_iter().chain(self.deadline(now));
             wake_at = others.fold(self.last_use.after_ms(IDLE_MS), Ord::min);
         }
     }
 
     fn handle(&mut self, message: Message) {
-        let now = self.now().mono;
-        self.last_use = now;
+        let now = self.now();
+        self.last_use = now.mono;
         match (message, &self.core) {
             (Message::Fetch { waiter, is_first }, core) => {
                 if let Some(basket) = waiter.basket.upgrade().filter(|_| core.is_none()) {
@@ -237,7 +240,11 @@ impl<E: Env> Task<E> {
         match done {
             Done::Loaded(Ok(state)) => {
                 let (now, settings) = (self.now(), self.settings.clone());
-                let core = SharePartition::load(now, settings, state.start_offset, &state.batches);
+                let mut core =
+                    SharePartition::load(now, settings, state.start_offset, &state.batches);
+                if let Some(old) = self.old_core.take() {
+                    core.keep_inspections(&old);
+                }
                 (self.core, self.state_epoch) = (Some(core), state.state_epoch);
             }
             // Share consumers do not know the first error. Their fetches wait instead.
@@ -326,9 +333,9 @@ impl<E: Env> Task<E> {
         }
     }
 
-    /// Forgets everything but the waiting fetches, and reads the state after a pause.
+    /// Drops all locks and jobs, and reads the state after a pause. The fetches go on waiting.
     fn load(&mut self, pause_ms: i64) {
-        self.core = None;
+        self.old_core = self.core.take().or(self.old_core.take());
         self.replies.clear();
         if !mutant!("SHR-jobs") {
             self.jobs.clear();
@@ -381,7 +388,7 @@ impl<E: Env> Task<E> {
         is_idle
     }
 
-    fn describe(&self, core: &SharePartition, now: Mono) -> Report {
+    fn describe(&self, core: &SharePartition, now: Now) -> Report {
         let (rows, mut warnings) = (core.in_flight(now), Vec::new());
         if !core.has_room() {
             let limit = self.settings.unfinished_max;
@@ -420,8 +427,8 @@ impl<E: Env> Task<E> {
         self.tokens
     }
 
-    fn deadline(&self) -> Option<Mono> {
-        self.core.as_ref()?.deadline()
+    fn deadline(&self, now: Now) -> Option<Mono> {
+        self.core.as_ref()?.deadline(now)
     }
 
     fn leader_epoch(&self) -> LeaderEpoch {

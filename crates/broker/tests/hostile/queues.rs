@@ -187,6 +187,26 @@ fn the_first_malformed_time_of_a_partition_is_logged() {
 }
 
 #[test]
+fn the_deletion_of_a_delayed_record_is_logged_once() {
+    let lines = Lines::default();
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let mut cluster = cluster_with(("log.retention.check.interval.ms", "1000"));
+    let tasks = cluster.queue("tasks", &[2], 0);
+    cluster.set(Some(&tasks), "message.timestamp.type", "LogAppendTime");
+    cluster.set(Some(&tasks), "ottla.share.delay.ms", "3600000");
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    cluster.ask(2, produce(&tasks, 1), 12);
+    cluster.set(Some(&tasks), "retention.ms", "1000");
+    for _ in 0..20 {
+        assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0; 0]);
+    }
+    let mut lines = lines.0.lock().unwrap().clone();
+    lines.retain(|it| it.contains("share_records_deleted"));
+    let fields = r#"topic="tasks" partition=0 first=0 log_start=1"#;
+    assert!(lines.len() == 1 && lines[0].contains(fields), "{lines:?}");
+}
+
+#[test]
 pub fn a_leader_that_is_cut_off_sends_a_busy_worker_away() {
     let mut cluster = cluster();
     let tasks = cluster.queue("tasks", &[2, 1, 3], 9);
@@ -205,8 +225,11 @@ pub fn a_leader_that_is_cut_off_sends_a_busy_worker_away() {
 }
 
 fn cluster() -> Cluster {
-    let lock_ms = LOCK_MS.to_string();
-    let mut cluster = Cluster::new(&[("group.share.record.lock.duration.ms", &lock_ms)]);
+    cluster_with(("group.share.record.lock.duration.ms", &LOCK_MS.to_string()))
+}
+
+fn cluster_with(setting: (&str, &str)) -> Cluster {
+    let mut cluster = Cluster::new(&[setting]);
     cluster.create(OFFSETS_TOPIC, &[1]);
     cluster.create(SHARE_STATE_TOPIC, &[1]);
     cluster.set_for_group("share.auto.offset.reset", "earliest");

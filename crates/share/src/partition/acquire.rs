@@ -6,13 +6,17 @@ use std::ops::Range;
 use protocol::Str;
 use types::{Now, Offset, mutant, sometimes};
 
-use super::window::{Lock, Run, State, Stored};
+use super::window::{Lock, Run, State, Stored, Wait};
 use super::{Content, LogBatch, LogRead, RecordFacts, SharePartition};
 use crate::DeliveryState;
 
 /// A batch is admitted whole unless it exceeds the window by more. Each unfinished record can split the
 /// stored state, and the coordinator limits its size.
 const BEYOND_WINDOW_MAX: i64 = 5_000;
+
+/// Records are scattered if at most so many of the next [`NEARBY`] offsets wait for a delivery.
+const SCATTERED_MAX: i64 = 8;
+const NEARBY: i64 = 512;
 
 /// What a member asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +71,23 @@ impl SharePartition {
         }
         let end = Offset(self.window.end());
         (self.has_room() && end >= from && !keys.has_unknown).then_some(end)
+    }
+
+    /// Whether the record at `offset` was read before.
+    #[must_use]
+    pub fn has_begun(&self, offset: Offset) -> bool {
+        offset.0 < self.window.end()
+    }
+
+    /// Whether a long read at `from` would be wasted, as for one retry among finished records.
+    #[must_use]
+    pub fn is_scattered(&self, from: Offset) -> bool {
+        let end = from.0.saturating_add(NEARBY);
+        let nearby = self.window.overlapping(from.0..end).iter();
+        let needed = nearby.filter(|run| matches!(run.state, State::Available(_)));
+        end <= self.window.end()
+            && needed.map(Run::len).sum::<i64>() <= SCATTERED_MAX
+            && !mutant!("SHR-reread/b")
     }
 
     pub(super) fn lock_records(&mut self, now: Now, demand: &Demand, read: &LogRead) -> Acquired {
@@ -211,15 +232,20 @@ impl SharePartition {
             }
             at = record.offset + 1;
             self.window.extend(at);
+            // An update would split a run of finished records, and join it again.
+            let runs = self.window.overlapping(record.offset..at);
+            if !runs.iter().any(is_uninspected) {
+                continue;
+            }
             self.window.update(record.offset..at, |run| {
-                if run.is_inspected || !matches!(run.state, State::Available(_)) {
-                    return;
-                }
                 (run.key, run.is_inspected) = (record.key, true);
-                let wait_ms = record.not_before.0.saturating_sub(now.wall.0);
-                if wait_ms > 0 && run.count == 0 && !mutant!("SHR-delay") {
+                if record.not_before > now.wall && run.count == 0 && !mutant!("SHR-delay") {
                     sometimes!(Uncommon: "a shared record is delayed");
-                    run.state = State::Available(Some(now.mono.after_ms(wait_ms)));
+                    let mut wait = Wait::Date(record.not_before);
+                    if mutant!("SHR-clock") {
+                        wait = Wait::Timer(wait.end(now));
+                    }
+                    run.state = State::Available(Some(wait));
                 }
             });
         }
@@ -248,10 +274,12 @@ impl SharePartition {
     }
 
     fn lacks_inspection(&self, run: &Run) -> bool {
-        !run.is_inspected
-            && matches!(run.state, State::Available(_))
-            && self.settings.rules.need_records()
+        is_uninspected(run) && self.settings.rules.need_records()
     }
+}
+
+fn is_uninspected(run: &Run) -> bool {
+    !run.is_inspected && matches!(run.state, State::Available(_))
 }
 
 /// How many records one acquisition may take.

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use protocol::Str;
-use types::Mono;
+use types::Now;
 
 use super::window::{Run, State};
 use super::{Selection, SharePartition};
@@ -24,14 +24,14 @@ pub struct InFlight {
 
 impl SharePartition {
     #[must_use]
-    pub fn in_flight(&self, now: Mono) -> Vec<InFlight> {
+    pub fn in_flight(&self, now: Now) -> Vec<InFlight> {
         let unfinished = self.window.runs().iter().filter(|run| !run.is_finished());
         rows(now, unfinished.map(|run| (run, run.first..run.end)))
     }
 
     /// The records that a release of `selection` would make available.
     #[must_use]
-    pub fn selected(&self, now: Mono, selection: &Selection) -> Vec<InFlight> {
+    pub fn selected(&self, now: Now, selection: &Selection) -> Vec<InFlight> {
         let parts = selection.offsets.iter().flat_map(|offsets| {
             let runs = self.window.overlapping(offsets.clone()).iter();
             runs.filter(|run| selection.has(run))
@@ -41,7 +41,7 @@ impl SharePartition {
     }
 }
 
-fn rows<'a>(now: Mono, parts: impl Iterator<Item = (&'a Run, Range<i64>)>) -> Vec<InFlight> {
+fn rows<'a>(now: Now, parts: impl Iterator<Item = (&'a Run, Range<i64>)>) -> Vec<InFlight> {
     let mut rows: Vec<(&Run, Range<i64>)> = Vec::new();
     for (run, offsets) in parts {
         match rows.last_mut() {
@@ -57,15 +57,16 @@ fn rows<'a>(now: Mono, parts: impl Iterator<Item = (&'a Run, Range<i64>)>) -> Ve
     let row = |(run, offsets): (&Run, _)| {
         let (member, since) = match &run.state {
             State::Acquired(lock) => (lock.member.clone(), lock.since),
-            _ => (Str::new(), now),
+            _ => (Str::new(), now.mono),
         };
+        let end = run.wait().map_or(now.mono, |wait| wait.end(now));
         InFlight {
             offsets,
             state: run.delivery_state(),
             delivery_count: run.count,
             member,
-            held: now.since(since),
-            remaining: run.deadline().unwrap_or(now).since(now),
+            held: now.mono.since(since),
+            remaining: end.since(now.mono),
         }
     };
     rows.into_iter().map(row).collect()

@@ -40,7 +40,7 @@ pub use settings::{Rules, Settings};
 pub use writes::StateWrite;
 
 use crate::{DeliveryState, StateBatch};
-use window::{Run, State, Stored, Window};
+use window::{Run, State, Stored, Wait, Window};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SharePartition {
@@ -55,7 +55,7 @@ pub struct SharePartition {
     is_writing_dead_letters: bool,
     /// The tokens of requests that wait for a write.
     waiting: Vec<(u64, Stored)>,
-    deadline: Option<Mono>,
+    first_waits: [Option<Wait>; 2],
 }
 
 #[derive(Debug)]
@@ -148,14 +148,33 @@ impl SharePartition {
             is_writing_dead_letters: false,
             waiting: Vec::new(),
             // The first step begins that write.
-            deadline: Some(now.mono),
+            first_waits: [Some(Wait::Timer(now.mono)), None],
         };
         loaded.configure(settings);
         loaded
     }
 
+    /// Takes over the keys and delays that were known before a load. Otherwise all records that wait
+    /// are read again before any other is delivered. No other node may have led in between.
+    pub fn keep_inspections(&mut self, before: &SharePartition) {
+        if before.settings.rules != self.settings.rules || mutant!("SHR-reread") {
+            return;
+        }
+        let is_available = |run: &Run| matches!(run.state, State::Available(_));
+        let known = before.window.runs().iter();
+        for old in known.filter(|run| run.is_inspected && is_available(run)) {
+            self.window.update(old.first..old.end, |run| {
+                // A reset can bring back a delay that an operator has ended.
+                if is_available(run) && run.count == old.count {
+                    (run.key, run.is_inspected) = (old.key, true);
+                    run.state = State::Available(old.wait().filter(|_| old.count == 0));
+                }
+            });
+        }
+    }
+
     pub fn step(&mut self, now: Now, input: Input<'_>, effects: &mut Vec<Effect>) {
-        self.expire(now.mono);
+        self.expire(now);
         match input {
             Input::Acknowledge {
                 token,
@@ -188,16 +207,17 @@ impl SharePartition {
         read: &LogRead,
         effects: &mut Vec<Effect>,
     ) -> Acquired {
-        self.expire(now.mono);
+        self.expire(now);
         let acquired = self.lock_records(now, demand, read);
         self.end_step(effects);
         acquired
     }
 
-    /// When the next lock, back-off or delay ends.
+    /// When the next lock, back-off or delay ends. A jump of the wall clock changes the answer.
     #[must_use]
-    pub fn deadline(&self) -> Option<Mono> {
-        self.deadline
+    pub fn deadline(&self, now: Now) -> Option<Mono> {
+        let waits = self.first_waits.iter().flatten();
+        waits.map(|wait| wait.end(now)).min()
     }
 
     /// All records before this offset are finished, or deleted from the log.
@@ -232,7 +252,7 @@ impl SharePartition {
     fn end_step(&mut self, effects: &mut Vec<Effect>) {
         self.write(effects);
         self.write_dead_letters(effects);
-        self.deadline = self.window.runs().iter().filter_map(Run::deadline).min();
+        self.first_waits = self.window.first_waits();
         self.window.check();
     }
 
@@ -257,18 +277,18 @@ impl SharePartition {
         });
     }
 
-    fn expire(&mut self, now: Mono) {
-        if self.deadline.is_none_or(|at| at > now) {
+    fn expire(&mut self, now: Now) {
+        if self.deadline(now).is_none_or(|at| at > now.mono) {
             return;
         }
         let (settings, has_changes) = (&self.settings, &mut self.has_changes);
         self.window.update_all(|run| match run.state {
-            _ if run.deadline().is_none_or(|at| at > now) => {}
+            _ if run.wait().is_none_or(|wait| wait.end(now) > now.mono) => {}
             State::Available(_) => run.state = State::Available(None),
             _ if mutant!("SHR-expiry") => run.finish(DeliveryState::Archived),
             _ => {
                 sometimes!(Uncommon: "a lock expires");
-                run.give_back(settings, settings.backoff_end(now, run.count));
+                run.give_back(settings, settings.backoff_end(now.mono, run.count));
                 *has_changes = true;
             }
         });

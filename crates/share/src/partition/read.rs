@@ -63,11 +63,12 @@ impl LogRead {
         decompressed_bytes_max: usize,
     ) -> LogRead {
         let (mut batches, mut room, mut malformed_time) = (Vec::new(), INSPECTED_MAX, None);
-        let mut decompressed = 0;
+        let (mut decompressed, mut aborted) = (0, aborted.to_vec());
+        aborted.sort_unstable_by_key(|it| (it.producer_id, it.offsets.end));
         for batch in whole_batches(chunks) {
             let header = batch.header();
             let mut offsets = header.base_offset.0..header.next_offset().0;
-            let content = if has_nothing(header, aborted) {
+            let content = if has_nothing(header, &aborted) {
                 Content::Nothing
             } else if rules.need_records() {
                 let body = batch.body(decompressed_bytes_max);
@@ -144,13 +145,16 @@ pub fn whole_batches(chunks: &[Bytes]) -> Vec<Batch> {
     all
 }
 
+/// `aborted` is sorted by producers and ends.
 fn has_nothing(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
-    let is_in = |it: &AbortedTransaction| {
-        it.producer_id == header.producer_id.0 && it.offsets.contains(&header.base_offset.0)
-    };
+    let (producer_id, offset) = (header.producer_id.0, header.base_offset.0);
+    let next =
+        aborted.partition_point(|it| (it.producer_id, it.offsets.end) <= (producer_id, offset));
+    let is_in =
+        |it: &AbortedTransaction| it.producer_id == producer_id && it.offsets.contains(&offset);
     header.attributes.is_control()
         || header.records_count == 0
-        || (header.attributes.is_transactional() && aborted.iter().any(is_in))
+        || (header.attributes.is_transactional() && aborted.get(next).is_some_and(is_in))
 }
 
 /// At most `records_max` records of a batch, from `from` on.

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use protocol::Str;
-use types::Mono;
+use types::{Mono, Now, Wall};
 
 use super::{Cause, Settings};
 use crate::DeliveryState;
@@ -34,8 +34,7 @@ pub(super) struct Run {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum State {
-    /// Not before this time.
-    Available(Option<Mono>),
+    Available(Option<Wait>),
     Acquired(Lock),
     Archiving {
         cause: Cause,
@@ -44,6 +43,24 @@ pub(super) enum State {
     },
     /// Acknowledged or archived.
     Finished(DeliveryState),
+}
+
+/// When a lock, a back-off or a delay ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Wait {
+    Timer(Mono),
+    /// A delay. It follows the wall clock, which jumps when a machine wakes from sleep.
+    Date(Wall),
+}
+
+impl Wait {
+    /// The end, unless the wall clock jumps before.
+    pub fn end(self, now: Now) -> Mono {
+        match self {
+            Wait::Timer(at) => at,
+            Wait::Date(at) => now.mono.after_ms(at.0.saturating_sub(now.wall.0).max(0)),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -96,6 +113,18 @@ impl Window {
         let from = self.runs.partition_point(|run| run.end <= offsets.start);
         let to = self.runs.partition_point(|run| run.first < offsets.end);
         &self.runs[from..to]
+    }
+
+    /// The wait that ends first, for each of the two clocks.
+    pub fn first_waits(&self) -> [Option<Wait>; 2] {
+        let (mut timer, mut date) = (None, None);
+        for wait in self.runs.iter().filter_map(Run::wait) {
+            match wait {
+                Wait::Timer(at) => timer = Some(at.min(timer.unwrap_or(at))),
+                Wait::Date(at) => date = Some(at.min(date.unwrap_or(at))),
+            }
+        }
+        [timer.map(Wait::Timer), date.map(Wait::Date)]
     }
 
     /// Adds the offsets before `end` as available and never delivered.
@@ -195,11 +224,10 @@ impl Run {
         self.end - self.first
     }
 
-    /// When the lock, the back-off or the delay ends.
-    pub fn deadline(&self) -> Option<Mono> {
+    pub fn wait(&self) -> Option<Wait> {
         match &self.state {
-            State::Available(not_before) => *not_before,
-            State::Acquired(lock) => Some(lock.until),
+            State::Available(wait) => *wait,
+            State::Acquired(lock) => Some(Wait::Timer(lock.until)),
             _ => None,
         }
     }
@@ -223,9 +251,10 @@ impl Run {
 
     /// Ends a delivery that has failed.
     pub fn give_back(&mut self, settings: &Settings, not_before: Option<Mono>) {
+        let wait = not_before.map(Wait::Timer);
         match self.count >= settings.delivery_limit {
             true => self.give_up(settings, Cause::DeliveryLimit),
-            false => (self.state, self.stored) = (State::Available(not_before), Stored::No),
+            false => (self.state, self.stored) = (State::Available(wait), Stored::No),
         }
     }
 

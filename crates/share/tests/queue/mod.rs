@@ -22,6 +22,8 @@ pub const RENEW: i8 = 4;
 pub struct Queue {
     pub core: SharePartition,
     pub ms: i64,
+    /// How far the wall clock has jumped.
+    pub jump_ms: i64,
     pub log: Vec<Bytes>,
     pub aborted: Vec<AbortedTransaction>,
     pub stored: (Offset, Vec<StateBatch>),
@@ -34,6 +36,7 @@ impl Queue {
         let mut queue = Queue {
             core: SharePartition::load(Now::default(), settings, Offset(0), &[]),
             ms: 0,
+            jump_ms: 0,
             log,
             aborted: Vec::new(),
             stored: (Offset(0), Vec::new()),
@@ -44,7 +47,7 @@ impl Queue {
     }
 
     pub fn now(&self) -> Now {
-        let (mono, wall) = (Mono(0).after_ms(self.ms), Wall(self.ms));
+        let (mono, wall) = (Mono(0).after_ms(self.ms), Wall(self.ms + self.jump_ms));
         Now { mono, wall }
     }
 

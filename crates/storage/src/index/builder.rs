@@ -175,6 +175,10 @@ impl IndexBuilder {
         &self.index
     }
 
+    pub(crate) fn into_index(self) -> SegmentIndex {
+        self.index
+    }
+
     /// The chain of all batches so far.
     #[must_use]
     pub fn chain(&self) -> u32 {

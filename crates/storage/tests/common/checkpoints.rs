@@ -6,7 +6,7 @@ use storage::LogConfig;
 use types::NextOffset;
 
 use super::enumerator::{Run, each_crash, judge};
-use super::{config, dir, now, open, storage};
+use super::{Log, MemDisk, config, dir, now, open, storage};
 
 pub fn segment() -> PathBuf {
     dir().join("00000000000000000000.log")
@@ -75,15 +75,27 @@ pub fn damage_in_the_block_of_a_checkpoint() {
 
 /// Producers wait for a follower that truncates.
 pub fn a_truncation_reads_only_the_end_of_its_segment() {
+    truncate_after(|log| {
+        if log.log_end_offset() == NextOffset(21) {
+            log.checkpoint(0);
+        }
+    });
+    // The file lies after the new end.
+    truncate_after(|log| {
+        log.checkpoint_in_memory(NextOffset(22));
+        log.checkpoint(0);
+    });
+}
+
+/// `checkpoint` follows each of 26 batches.
+fn truncate_after(checkpoint: fn(&mut Log<MemDisk>)) {
     let mut run = Run::new(LogConfig {
         segment_bytes: 32 << 20,
         ..config()
     });
-    for number in 0..24 {
+    for _ in 0..26 {
         run.append(1, 600_000, 0);
-        if number == 20 {
-            run.log.checkpoint(0);
-        }
+        checkpoint(&mut run.log);
         run.flush(true);
     }
     let before = run.disk.direct_reads();

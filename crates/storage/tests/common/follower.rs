@@ -41,6 +41,7 @@ pub enum Step {
     Job {
         sync: bool,
     },
+    CheckpointInMemory,
     Truncate(i64),
     RestartAt(i64),
     /// The same, and the leader sends the producers that this log has.
@@ -86,6 +87,7 @@ impl Follower {
             Step::Job { sync } => {
                 assert_eq!(flush(&mut self.log, sync).and_then(|job| job.error), None)
             }
+            Step::CheckpointInMemory => self.log.checkpoint_in_memory(self.log.log_end_offset()),
             Step::Truncate(to) => assert_eq!(self.truncate(to).alarms, [""; 0]),
             Step::RestartAt(start) => self.restart_at(Offset(start), Vec::new()),
             Step::RestartWithProducers(start) => {
@@ -231,6 +233,8 @@ pub fn crashes_while_truncating() {
     for to in [14, 12, 9] {
         three_segments().crash_during(&[Step::Truncate(to), Step::NewEpoch, FETCH]);
     }
+    let steps = [FETCH, Step::CheckpointInMemory, FETCH, FETCH];
+    Follower::new(OpenMode::Buffered, &steps).crash_during(&[Step::Truncate(4), FETCH]);
 }
 
 pub fn crashes_while_fetching_gaps() {

@@ -141,6 +141,11 @@ impl<D: Disk> Log<D> {
         self.log.checkpoint(&self.state, distance);
     }
 
+    pub fn checkpoint_in_memory(&mut self, high_watermark: NextOffset) {
+        self.log
+            .checkpoint_in_memory(&self.state, 0, high_watermark);
+    }
+
     pub fn close(self) -> impl Future<Output = Result<(), StorageError>> {
         let Log { log, state, .. } = self;
         async move { log.close(&state).await }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use ottla_storage::{LogConfig, StorageError};
+use ottla_storage::{LogConfig, ReadResult, StorageError};
 use records::layout::{self, compute_crc};
 use records::{BatchBuilder, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
@@ -118,19 +118,19 @@ fn only_the_segment_that_is_read_is_asked_for_what_was_aborted() {
     let (log, recovered) = open(&disk, &small()).unwrap();
     assert!(recovered.clean);
     let end = log.log_end_offset();
-    let calls = |upto: NextOffset| {
-        let read = log.read(Offset(0), end, 1 << 20, true).unwrap();
-        let read = now(read.run()).unwrap();
+    let calls = |upto: NextOffset, read: &ReadResult| {
         let before = disk.calls();
-        let aborted = now(log.aborted_between(Offset(0), upto).run(&read));
+        let aborted = now(log.aborted_between(Offset(0), upto).run(read));
         assert_eq!(aborted, Ok(Vec::new()));
         disk.calls() - before
     };
     let plan = log.read(Offset(0), end, 1 << 20, true).unwrap();
-    let read = plan.end_max().unwrap();
-    assert!(NextOffset(0) < read && read < NextOffset(8), "{read}");
-    assert_eq!(calls(read), 0, "its indexes are there, for the read");
-    assert!(calls(end) > 10, "others' are not");
+    let (upto, read) = (plan.end_max().unwrap(), now(plan.run()).unwrap());
+    assert!(NextOffset(0) < upto && upto < NextOffset(8), "{upto}");
+    let unknown = ReadResult::default();
+    assert_eq!(calls(upto, &unknown), 0, "the plan knows the end");
+    assert_eq!(calls(end, &read), 0, "the read tells it");
+    assert!(calls(end, &unknown) > 10, "other indexes are not in memory");
 }
 
 fn ranges(log: &mut Log<MemDisk>, disk: &MemDisk) -> Vec<(i64, i64)> {

@@ -285,6 +285,18 @@ fn config() -> LogConfig {
     }
 }
 
+#[test]
+fn many_aborts_close_a_segment() {
+    let mut run = Run::new();
+    run.log = create(&common::enumerator::empty(), &LogConfig::default());
+    let transaction = [data(1, true, 1), end(1, TransactionResult::Abort)];
+    for _ in 0..=50_000 {
+        assert_eq!(run.log.segments(), 1);
+        assert!(transaction.iter().all(|it| run.append(it, None)));
+    }
+    assert_eq!(run.log.segments(), 2);
+}
+
 /// A log, with its batches as they were appended.
 struct Run {
     disk: MemDisk,
@@ -435,6 +447,9 @@ enum Action {
     Full(usize),
     ReleaseIdle,
     Checkpoint,
+    CheckpointInMemory,
+    /// By so many offsets.
+    Truncate(i64),
     Stop,
     Kill,
     /// A clean stop, then one of the files with this suffix is deleted.
@@ -450,6 +465,8 @@ fn action() -> impl Strategy<Value = Action> {
         1 => (0..3000usize).prop_map(Action::Full),
         1 => Just(Action::ReleaseIdle),
         3 => Just(Action::Checkpoint),
+        4 => Just(Action::CheckpointInMemory),
+        2 => (1..5i64).prop_map(Action::Truncate),
         1 => Just(Action::Stop),
         1 => Just(Action::Kill),
         1 => (prop_oneof![Just("txnindex"), Just("tags"), Just("log-state")], Just(0))
@@ -489,6 +506,12 @@ impl Run {
             }
             Action::ReleaseIdle => self.log.release_idle(),
             Action::Checkpoint => self.log.checkpoint(0),
+            Action::CheckpointInMemory => self.log.checkpoint_in_memory(self.log.log_end_offset()),
+            Action::Truncate(back) => {
+                let to = NextOffset((self.log.log_end_offset().0 - back).max(0));
+                self.log = now(self.log.take().truncate(to)).unwrap().0;
+                self.cut();
+            }
             Action::NewEpoch => self.epoch += 1,
             Action::Stop | Action::Lose(..) => {
                 let spare = create(&common::enumerator::empty(), &config());

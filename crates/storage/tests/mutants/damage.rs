@@ -336,8 +336,19 @@ pub fn a_block_of_another_partition_is_not_served() {
     }
 }
 
+pub fn a_read_that_rebuilds_an_index_keeps_the_aborts() {
+    a_rebuilt_index_keeps_the_aborts(|model, at| drop(read_all(&model.log, at, 1 << 20).unwrap()));
+}
+
+pub fn a_recovery_that_rebuilds_an_index_keeps_the_aborts() {
+    a_rebuilt_index_keeps_the_aborts(|model, _| {
+        model.write(0, Codec::None, &[(1, Some(9))]);
+        model.restart(false);
+    });
+}
+
 /// The transaction has its batch in the first segment, which cannot be read for a while.
-pub fn a_rebuilt_index_keeps_the_aborts() {
+fn a_rebuilt_index_keeps_the_aborts(rebuild: fn(&mut Model, Offset)) {
     let mut model = Model::new(config(), compaction::SETTINGS);
     let fill_segment = |model: &mut Model| {
         let segments = model.log.segments();
@@ -354,7 +365,7 @@ pub fn a_rebuilt_index_keeps_the_aborts() {
     let file = |base, suffix| dir().join(format!("{base:020}.{suffix}"));
     model.disk.remove(&file(second, "index"));
     model.disk.unreadable(&file(0, "log"), Some(0..8));
-    read_all(&model.log, Offset(second), 1 << 20).unwrap();
+    rebuild(&mut model, Offset(second));
     model.disk.unreadable(&file(0, "log"), None);
     model.check().unwrap();
     model.restart(true);

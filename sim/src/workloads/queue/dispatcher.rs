@@ -8,6 +8,7 @@ use client::{
     Error, Lane, ProducerRecord, Result, TransactionError, TransactionOptions,
     TransactionalProducer,
 };
+use env::{Clock, Env};
 use protocol::ProduceRequest;
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use records::{BatchBuilder, Codec};
@@ -15,7 +16,7 @@ use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::{Actor, GROUP, LETTERS, POISON, PREPARED, RETRY_MS, SETTLED, TASKS, tasks};
+use super::{Actor, GROUP, LETTERS, POISON, PREPARED, RETRY_MS, SETTLED, SLEEP_MS, TASKS, tasks};
 use crate::oracles::queue::BACKOFF_MS_MAX;
 
 /// The workers must be able to finish so many after the last fault, one after the other.
@@ -151,7 +152,7 @@ impl Dispatcher<'_> {
         let mut batch = BatchBuilder::new([Codec::None, Codec::Lz4][self.actor.dice.index(2)]);
         for task in all {
             batch.append(
-                TimestampMs(-1),
+                TimestampMs(self.actor.client.env.clock().wall().0),
                 Some(&[task.key]),
                 Some(task.value.as_bytes()),
                 &[],
@@ -268,9 +269,8 @@ async fn prepare(actor: &mut Actor<'_>) -> Result<()> {
     if !spec.letters_wait {
         create(actor, letters_topic()).await?;
     }
-    let delay_ms = actor.note(|queue, _| queue.rules.delay_ms);
     let mut topic = (NewTopic::new(TASKS).partitions(spec.partitions))
-        .config("ottla.share.delay.ms", delay_ms.to_string());
+        .config("ottla.share.delay.ms", actor.delay_ms().to_string());
     if spec.compacts {
         // Without `delete`, a request to delete records is refused.
         topic = topic
@@ -287,10 +287,14 @@ fn letters_topic() -> NewTopic {
 }
 
 async fn create(actor: &mut Actor<'_>, topic: NewTopic) -> Result<()> {
-    // Clocks differ by days.
+    // Clocks can differ by days. But if the nodes sleep, a task must not have their time.
+    let timestamps = match actor.delay_ms() > SLEEP_MS {
+        true => "CreateTime",
+        false => "LogAppendTime",
+    };
     let topic = topic
         .config("retention.ms", "-1")
-        .config("message.timestamp.type", "LogAppendTime");
+        .config("message.timestamp.type", timestamps);
     for (_, result) in actor.admin.create_topics(&[topic], false).await? {
         match result {
             Err(error) if error.code() != Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {

@@ -23,7 +23,8 @@ use world::SimEnv;
 use super::pipeline::is_excused;
 use super::start::Clients;
 use super::{Client, Workload};
-use crate::faults::Fault;
+use crate::faults::kinds::WallJump;
+use crate::faults::{Fault, Planned, Target};
 use crate::history::Needs;
 use crate::oracles::queue::{Content, Rules, Time};
 use crate::oracles::{self, Judge};
@@ -50,6 +51,7 @@ const LETTERS: &str = "dlq.tasks";
 /// The topics that faults aim at.
 pub const TARGETS: [&str; 4] = [TASKS, LETTERS, SHARE_STATE_TOPIC, SHARE_STATE_TOPIC];
 const RETRY_MS: u64 = 150;
+const SLEEP_MS: i64 = 3_600_000;
 /// No event tells that a leader has learned of the removal of its replica. So long without faults, it has.
 const CALM_NS: Time = 15_000_000_000;
 /// The value of a task that every worker rejects ends with this.
@@ -142,6 +144,13 @@ impl Queue {
         workers.chain(others.map(|(name, role)| (name.to_owned(), role)))
     }
 
+    /// The wall clocks of all nodes jump, as when a laptop wakes. Delayed tasks are due only afterwards.
+    #[must_use]
+    pub fn sleep(at_ms: u64) -> Planned {
+        let (on, fault) = (Target::All, WallJump { by_ms: SLEEP_MS }.into());
+        Planned { at_ms, on, fault }
+    }
+
     /// Whether a fault lets the wall clocks of nodes differ.
     #[must_use]
     pub fn skews_clocks(fault: &Fault) -> bool {
@@ -154,7 +163,8 @@ pub async fn run(client: &Client, role: Role) {
     let Some(spec) = &client.scenario.queue else {
         return;
     };
-    let is_skewed = client.scenario.world.clocks || client.scenario.plans(Queue::skews_clocks);
+    let skews = |it: &Planned| Queue::skews_clocks(&it.fault) && !is_sleep(it);
+    let is_skewed = client.scenario.world.clocks || client.scenario.faults.iter().any(skews);
     client.history.lock().queue.rules = Rules {
         delivery_limit: spec.delivery_limit,
         lock_ms: spec.lock_ms,
@@ -192,6 +202,10 @@ pub async fn run(client: &Client, role: Role) {
         client.history.exercised("queue-given-up");
     };
     env::race(give_up, Box::pin(work)).await;
+}
+
+fn is_sleep(planned: &Planned) -> bool {
+    *planned == Queue::sleep(planned.at_ms)
 }
 
 /// See [`Rules::is_prompt`].
@@ -244,6 +258,15 @@ impl Actor<'_> {
 
     fn has_happened(&self, what: &str) -> bool {
         self.client.history.count_of(what) > 0
+    }
+
+    /// The topic's setting. It includes the time for which the nodes will sleep.
+    fn delay_ms(&self) -> i64 {
+        let sleeps = self.client.scenario.faults.iter().filter(|it| is_sleep(it));
+        match self.note(|queue, _| queue.rules.delay_ms) {
+            0 => 0,
+            ms => ms as i64 + SLEEP_MS * sleeps.count() as i64,
+        }
     }
 
     /// The number of partitions by now.

@@ -21,7 +21,9 @@ use crate::wait::pause;
 const KEEP_MS: i64 = 2_000;
 /// The size of a read while there is no memory to keep it. What no fetch takes at once is read again.
 const UNKEPT_BYTES: usize = 128 << 10;
-/// How often the start offset is compared with the start of the log, while fetches wait.
+/// The size of a read for scattered records.
+const SCATTERED_BYTES: usize = 32 << 10;
+/// How often the task looks at the start of the log and at the wall clock, while fetches wait.
 const CHECK_MS: i64 = 1_000;
 /// The pause before a read is repeated.
 const RETRY_MS: i64 = 5;
@@ -35,12 +37,15 @@ pub(crate) struct Waiter {
 #[derive(Default)]
 pub(super) struct Fetches {
     waiting: VecDeque<Waiter>,
-    kept: Option<Kept>,
+    /// A read of new records, and one of records that had to wait.
+    kept: [Option<Kept>; 2],
     /// The log has nothing from this offset on, until `news` is notified.
     log_end: Option<Offset>,
     news: Arc<News>,
     next_check: Mono,
     pub is_reading: bool,
+    /// The place in `kept` that this read is for.
+    slot: usize,
     /// Whether the partition has got records since that read began.
     has_news: bool,
     /// Whether the settings have changed since then.
@@ -59,6 +64,22 @@ pub(super) enum ReadDone {
     Unwanted,
     TryAgain,
     Failed(ErrorCode),
+}
+
+/// What a read is for.
+struct Wanted {
+    offset: Offset,
+    bytes_max: usize,
+    /// Without it, the read only asks whether `offset` is still in the log.
+    basket: Option<Weak<Basket>>,
+    news: Weak<News>,
+    rules: Rules,
+}
+
+impl Wanted {
+    fn basket(&self) -> Option<Arc<Basket>> {
+        self.basket.as_ref()?.upgrade()
+    }
 }
 
 struct Kept {
@@ -100,7 +121,7 @@ impl Fetches {
     }
 
     pub fn forget_log(&mut self) {
-        (self.kept, self.log_end, self.is_outdated) = (None, None, true);
+        (self.kept, self.log_end, self.is_outdated) = ([None, None], None, true);
     }
 
     /// Returns when the partition has new records.
@@ -113,8 +134,10 @@ impl Fetches {
 impl<E: Env> Task<E> {
     /// Starts a read if a fetch needs one and none is under way. Returns when to call this again.
     pub(super) fn start_read(&mut self, now: Mono) -> Option<Mono> {
-        self.fetches.kept.take_if(|kept| kept.until <= now);
-        let until = self.fetches.kept.as_ref().map(|kept| kept.until);
+        for slot in &mut self.fetches.kept {
+            slot.take_if(|kept| kept.until <= now);
+        }
+        let until = self.fetches.kept.iter().flatten().map(|it| it.until).min();
         if self.fetches.is_reading {
             return until;
         }
@@ -133,8 +156,11 @@ impl<E: Env> Task<E> {
             }
             (_, Some((_, basket, offset))) => {
                 // Even if the records are kept, the shard must say that they are not deleted.
-                let is_kept = fetches.kept.as_ref().is_some_and(|it| it.read.has(offset));
-                self.read(offset, (!is_kept).then(|| Arc::downgrade(&basket)));
+                let has = |slot: &Option<Kept>| slot.as_ref().is_some_and(|it| it.read.has(offset));
+                let kept = fetches.kept.iter().position(has);
+                let has_begun = self.core.as_ref().is_some_and(|it| it.has_begun(offset));
+                fetches.slot = kept.unwrap_or(usize::from(has_begun));
+                self.read(offset, kept.is_none().then(|| Arc::downgrade(&basket)));
             }
             (Some(_), None) => return until.into_iter().chain([fetches.next_check]).min(),
             (None, None) => {}
@@ -142,10 +168,13 @@ impl<E: Env> Task<E> {
         until
     }
 
-    /// Reads records for `basket`. Without one, it only asks whether `offset` is still in the log.
     fn read(&mut self, offset: Offset, basket: Option<Weak<Basket>>) {
         let fetches = &mut self.fetches;
         (fetches.is_reading, fetches.has_news, fetches.is_outdated) = (true, false, false);
+        let bytes_max = match &self.core {
+            Some(core) if core.is_scattered(offset) => SCATTERED_BYTES,
+            _ => READ_BYTES,
+        };
         let (context, news) = (self.context.clone(), Arc::downgrade(&fetches.news));
         let (partition, isolation) = (self.key.partition, self.isolation);
         let (leader_epoch, rules) = (self.leader_epoch, self.settings.rules.clone());
@@ -156,7 +185,14 @@ impl<E: Env> Task<E> {
                 isolation,
                 leader_epoch,
             };
-            Done::Read(read_log(&log, offset, basket, news, rules).await)
+            let wanted = Wanted {
+                offset,
+                bytes_max,
+                basket,
+                news,
+                rules,
+            };
+            Done::Read(read_log(&log, &wanted).await)
         }));
     }
 
@@ -168,10 +204,10 @@ impl<E: Env> Task<E> {
                 if let Some(offset) = read.malformed_time {
                     self.report_malformed_time(offset);
                 }
-                self.fetches.kept = None;
+                self.fetches.kept[self.fetches.slot] = None;
                 let bytes = u32::try_from(read.bytes()).unwrap_or(u32::MAX);
                 let memory = self.context.shares.kept_bytes.clone();
-                self.fetches.kept = Some(Kept {
+                self.fetches.kept[self.fetches.slot] = Some(Kept {
                     read,
                     until: self.now().mono.after_ms(KEEP_MS),
                     memory: memory.try_acquire_many_owned(bytes).ok(),
@@ -179,13 +215,31 @@ impl<E: Env> Task<E> {
                 self.fill_baskets();
             }
             ReadDone::StillThere => self.fill_baskets(),
-            ReadDone::LogStart(start) => self.step(Input::LogStart(start)),
+            ReadDone::LogStart(start) => self.skip_deleted(start),
             ReadDone::LogEnd(end) => {
                 self.fetches.log_end = Some(end).filter(|_| !self.fetches.has_news);
             }
             ReadDone::Unwanted => {}
             ReadDone::TryAgain => self.fetches.end_first_looks(),
             ReadDone::Failed(error) => self.fetches.refuse_all(self.key.partition, error.into()),
+        }
+    }
+
+    fn skip_deleted(&mut self, log_start: Offset) {
+        let start = |task: &Self| task.core.as_ref().map(|it| it.start_offset().0);
+        let first = start(self);
+        self.step(Input::LogStart(log_start));
+        if start(self) > first {
+            let (image, at) = (self.context.image(), self.key.partition);
+            tracing::warn!(
+                event = "share_records_deleted",
+                group = &*self.key.group_id,
+                topic = image.topic_by_id(at.topic_id).map(|it| &*it.name),
+                partition = at.partition.0,
+                first,
+                log_start = log_start.0,
+                "offsets were deleted before the share group had finished all of them"
+            );
         }
     }
 
@@ -232,9 +286,9 @@ impl<E: Env> Task<E> {
         }
     }
 
-    /// Gives each fetch what the kept read has for it.
+    /// Gives each fetch what the latest read has for it.
     fn fill_baskets(&mut self) {
-        let Some(kept) = self.fetches.kept.take() else {
+        let Some(kept) = self.fetches.kept[self.fetches.slot].take() else {
             return;
         };
         let (now, mut effects, mut next) = (self.now(), Vec::new(), 0);
@@ -249,71 +303,40 @@ impl<E: Env> Task<E> {
             next = place + 1;
         }
         effects.into_iter().for_each(|it| self.carry_out(it));
-        self.fetches.kept = Some(kept).filter(|kept| kept.memory.is_some());
+        self.fetches.kept[self.fetches.slot] = Some(kept).filter(|kept| kept.memory.is_some());
     }
 }
 
 /// Records of producers with `acks=1` become readable with the next sync. Only a fetch that has nothing waits for
 /// it, and only once. Otherwise a steady producer would keep the fetch from being answered.
-async fn read_log<E: Env>(
-    log: &Log<'_, E>,
-    offset: Offset,
-    basket: Option<Weak<Basket>>,
-    news: Weak<News>,
-    rules: Rules,
-) -> ReadDone {
-    let read = |unsynced| {
-        read_once(
-            log,
-            offset,
-            basket.as_ref(),
-            news.clone(),
-            rules.clone(),
-            unsynced,
-        )
-    };
+async fn read_log<E: Env>(log: &Log<'_, E>, wanted: &Wanted) -> ReadDone {
+    let read = |unsynced| read_once(log, wanted, unsynced);
     if mutant!("SHR-trickle") {
         return read(Unsynced::Wait).await;
     }
     let (report, synced) = oneshot::channel();
     let done = read(Unsynced::Report(report)).await;
-    let is_empty = || {
-        basket
-            .as_ref()
-            .and_then(Weak::upgrade)
-            .is_some_and(|it| it.is_empty())
-    };
+    let is_empty = || wanted.basket().is_some_and(|it| it.is_empty());
     match matches!(done, ReadDone::LogEnd(_)) && is_empty() && synced.await.is_ok() {
         true => read(Unsynced::Ignore).await,
         false => done,
     }
 }
 
-async fn read_once<E: Env>(
-    log: &Log<'_, E>,
-    offset: Offset,
-    basket: Option<&Weak<Basket>>,
-    news: Weak<News>,
-    rules: Rules,
-    unsynced: Unsynced,
-) -> ReadDone {
-    let (context, mut turn, mut bytes) = (log.context, None, 0);
-    let is_wanted = || {
-        basket
-            .and_then(Weak::upgrade)
-            .is_some_and(|it| it.wants(&log.partition).is_some())
-    };
-    if basket.is_some() {
+async fn read_once<E: Env>(log: &Log<'_, E>, wanted: &Wanted, unsynced: Unsynced) -> ReadDone {
+    let (context, offset, mut turn, mut bytes) = (log.context, wanted.offset, None, 0);
+    let is_wanted = || (wanted.basket()).is_some_and(|it| it.wants(&log.partition).is_some());
+    if wanted.basket.is_some() {
         turn = context.shares.reads.clone().acquire_owned().await.ok();
         bytes = match context.shares.kept_bytes.available_permits() {
-            ..READ_BYTES => UNKEPT_BYTES,
-            _ => READ_BYTES,
+            ..READ_BYTES => wanted.bytes_max.min(UNKEPT_BYTES),
+            _ => wanted.bytes_max,
         };
         if !is_wanted() {
             return ReadDone::Unwanted;
         }
     }
-    let answer = match log.plan(offset, bytes, news, unsynced).await {
+    let answer = match log.plan(offset, bytes, wanted.news.clone(), unsynced).await {
         Ok(answer) => answer,
         Err(error) => return ReadDone::Failed(error),
     };
@@ -332,7 +355,7 @@ async fn read_once<E: Env>(
     match log.run(offset, answer).await {
         Ok(Found::Batches(chunks, aborted)) => {
             let bytes_max = context.config.limits.decompressed_bytes_max;
-            let decompresses = rules.need_records();
+            let (rules, decompresses) = (wanted.rules.clone(), wanted.rules.need_records());
             let parse = move || LogRead::new(offset, &chunks, &aborted, &rules, bytes_max);
             let read = match decompresses {
                 true => context.env.spawner().offload("share read", parse).await,

@@ -116,6 +116,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Nothing while that node restarts. Otherwise check the network, and the log of the leader.";
     "requests_refused" "The counts of the connections and requests that the node refused in the last minute."
         "Earlier lines name the clients and the reasons.";
+    "share_records_deleted" "Retention or an operator has deleted offsets that a share group had not finished. They get no delivery and no dead letter."
+        "Keep the retention of the topic above the lag of the group, and above the longest delay of a record. A single offset may only have been the marker of a transaction.";
     "share_state_failed" "The progress of a share group could not be stored, reset or deleted. Records may be delivered again."
         "`ottla cluster health` says whether __share_group_state is available. Repeat a seek or a deletion that has failed.";
     "snapshot_copy_failed" "The node could not copy the cluster metadata from the active controller. It tries again."
