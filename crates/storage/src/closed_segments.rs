@@ -151,8 +151,9 @@ impl<D: Disk> Log<D> {
         if index.tags.is_empty() {
             return Ok(false);
         }
-        if !mutant!("STO-indexes/e") {
-            confirm_aborts(&self.dir, row, &mut index).await;
+        if !mutant!("STO-indexes/e") && confirm_aborts(&self.dir, row, &mut index).await.is_err() {
+            // The old files may be sound. The first read of the segment tries again.
+            return Ok(true);
         }
         sometimes!(Uncommon: "recovery rebuilds an index");
         self.segments.set_index(row.base, index);
@@ -367,27 +368,35 @@ pub(crate) async fn write_index_files<D: Disk>(
 
 /// Returns whether the old files confirm the aborted transactions of a rebuilt index, and takes them
 /// from there if it can. The chain does not prove them: a rebuild can miss a marker, or an earlier segment.
+///
+/// # Errors
+/// They are not confirmed, and one of the files cannot be read.
 pub(crate) async fn confirm_aborts<D: Disk>(
     dir: &Directory<D>,
     row: &SegmentRow,
     index: &mut SegmentIndex,
-) -> bool {
+) -> Result<bool, StorageError> {
     let read = async |suffix| {
         let file = dir.read(&names::segment_file(row.base, suffix)).await;
-        file.ok().map(Option::unwrap_or_default)
+        file.map(Option::unwrap_or_default)
     };
     let (tags, old) = (read(names::TAGS).await, read(names::TXN_INDEX).await);
-    let tags = tags.filter(|it| seed_of_tags(it) == Some(dir.index_seed(row.chain)));
-    let Some(crc) = tags.and_then(|it| txns_crc_of_tags(&it)) else {
-        return old == Some(index.encode_txns());
+    let is_of_segment = |tags: &&Bytes| seed_of_tags(tags) == Some(dir.index_seed(row.chain));
+    let own_tags = tags.as_ref().ok().filter(is_of_segment);
+    let is_confirmed = match own_tags.and_then(|it| txns_crc_of_tags(it)) {
+        None => old.as_ref().is_ok_and(|it| *it == index.encode_txns()),
+        Some(crc) => {
+            let sound = old.as_ref().ok().filter(|it| records::crc32c(it) == crc);
+            if let Some(txns) = sound.and_then(|it| decode_txns(it)) {
+                index.txns = txns;
+            }
+            records::crc32c(&index.encode_txns()) == crc
+        }
     };
-    if let Some(txns) = old
-        .filter(|it| records::crc32c(it) == crc)
-        .and_then(|it| decode_txns(&it))
-    {
-        index.txns = txns;
+    match tags.and(old) {
+        Err(error) if !is_confirmed => Err(error),
+        _ => Ok(is_confirmed),
     }
-    records::crc32c(&index.encode_txns()) == crc
 }
 
 /// For a segment that `log-state` names already. Recovery takes an index with tags for complete.

@@ -510,8 +510,8 @@ impl<D: Disk> FilePlan<D> {
         let mut source = Source::<D>::new(Some(file), u64::from(self.row.size));
         let built = build_index(&mut source, &self.row, open, self.dir.seed(), self.interval).await;
         let mut index = built.map_err(|error| self.io(&error))?;
-        let is_confirmed =
-            mutant!("STO-indexes/d") || confirm_aborts(&self.dir, &self.row, &mut index).await;
+        let is_confirmed = mutant!("STO-indexes/d")
+            || (confirm_aborts(&self.dir, &self.row, &mut index).await).unwrap_or(false);
         // Otherwise the old files may be worth more.
         if is_confirmed && index.has_all_tags() {
             *lock(&self.file.rebuilt_index) = Some(Box::new(index.clone()));

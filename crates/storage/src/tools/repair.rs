@@ -11,13 +11,13 @@ use crate::dir::LogDir;
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::expectation::Trust;
+use crate::files;
 use crate::log::Log;
 use crate::log_dir::parse_dir_name;
 use crate::names;
 use crate::recovery::{Recovered, read_metadata};
 use crate::state::StateFile;
 use crate::tools::verify::{Severity, Verified, verify};
-use crate::{files, names::segment_file};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -99,12 +99,9 @@ pub async fn repair<D: Disk>(
             .map_err(StorageError::io(&path))
     };
     for action in &actions {
-        let Action::Rebuild(name) = action else {
-            continue;
-        };
-        remove(dir.join(name)).await?;
-        if let Some((base, _)) = names::parse_segment_file(name) {
-            remove(dir.join(segment_file(base, names::TAGS))).await?;
+        // The tags of its segment stay: they prove the batches and the aborted transactions.
+        if let Action::Rebuild(name) = action {
+            remove(dir.join(name)).await?;
         }
     }
     // Without these files, recovery checks everything.

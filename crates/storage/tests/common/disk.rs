@@ -66,8 +66,8 @@ pub(super) struct State {
     /// The content of each file at its last sync.
     synced: BTreeMap<usize, Vec<u8>>,
     drop_on_failed_sync: bool,
-    /// Unreadable bytes of a file.
-    unreadable: Option<(usize, Range<usize>)>,
+    /// The unreadable bytes of each file.
+    unreadable: BTreeMap<usize, Range<usize>>,
 }
 
 /// Stands for `EMFILE`, which has no kind.
@@ -233,7 +233,7 @@ impl MemDisk {
     pub fn unreadable(&self, path: &Path, bytes: Option<Range<usize>>) {
         self.with(|state| {
             let ino = state.entries[path];
-            state.unreadable = bytes.map(|bytes| (ino, bytes));
+            state.unreadable.insert(ino, bytes.unwrap_or_default());
         });
     }
 
@@ -600,10 +600,8 @@ impl File for MemFile {
             let file = &state.files[self.ino];
             let from = (offset as usize).min(file.len());
             let to = (from + len).min(file.len());
-            let hit = |(ino, bytes): &(usize, Range<usize>)| {
-                *ino == self.ino && from < bytes.end && bytes.start < to
-            };
-            if state.unreadable.as_ref().is_some_and(hit) {
+            let hit = |bytes: &Range<usize>| from < bytes.end && bytes.start < to;
+            if state.unreadable.get(&self.ino).is_some_and(hit) {
                 return Err(io::Error::other("a bad block"));
             }
             Ok(Bytes::copy_from_slice(&file[from..to]))

@@ -81,6 +81,22 @@ fn verify_and_repair_of_a_damaged_log() {
     ));
 }
 
+/// Only the tags prove the other batches of a segment with a damaged header.
+#[test]
+fn the_repair_of_a_snapshot_leaves_its_segment_readable() {
+    let config = small();
+    let (disk, all) = ten(&config);
+    let leader_epoch = position(&all, 2) + 15;
+    disk.damage(&segment(0), |bytes| bytes[leader_epoch] ^= 1);
+    let empty_snapshot = segment(0).with_extension("snapshot");
+    now(disk.open(&empty_snapshot, OpenOptions::CREATE)).unwrap();
+    repaired(&disk, &config, RepairOptions::default());
+    assert_eq!(disk.read(&empty_snapshot), None);
+    let (log, _) = open(&disk, &config).unwrap();
+    let first = now(log.read(Offset(0), NextOffset(1), 1, true).unwrap().run());
+    assert_eq!(first.unwrap().chunks.concat(), all[0].2);
+}
+
 /// As the alarm says, a good copy and a repair bring the records back.
 #[test]
 fn a_good_copy_brings_damaged_records_back() {

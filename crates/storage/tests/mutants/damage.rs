@@ -341,9 +341,16 @@ pub fn a_read_that_rebuilds_an_index_keeps_the_aborts() {
 }
 
 pub fn a_recovery_that_rebuilds_an_index_keeps_the_aborts() {
-    a_rebuilt_index_keeps_the_aborts(|model, _| {
+    fn crash(model: &mut Model) {
         model.write(0, Codec::None, &[(1, Some(9))]);
         model.restart(false);
+    }
+    a_rebuilt_index_keeps_the_aborts(|model, _| crash(model));
+    a_rebuilt_index_keeps_the_aborts(|model, Offset(base)| {
+        let list = dir().join(format!("{base:020}.txnindex"));
+        model.disk.unreadable(&list, Some(0..1));
+        crash(model);
+        model.disk.unreadable(&list, None);
     });
 }
 
