@@ -89,7 +89,7 @@ fn a_delay_follows_the_wall_clock() {
 fn a_delayed_record_is_not_read_again_after_a_load() {
     let mut q = queue_of(1, |it| it.rules.delay_ms = 1);
     let mut builder = BatchBuilder::new(Codec::None);
-    for timestamp in [999, 0] {
+    for timestamp in [999, 0, 999] {
         builder.append(TimestampMs(timestamp), None, None, &[]);
     }
     (q.log, q.ms) = (vec![builder.build()], 1);
@@ -100,9 +100,9 @@ fn a_delayed_record_is_not_read_again_after_a_load() {
     let before = std::mem::replace(&mut q.core, loaded);
     q.core.keep_inspections(&before);
     q.at(999);
-    assert_eq!(q.core.next_offset(Offset(0)), Some(Offset(2)));
+    assert_eq!(q.core.next_offset(Offset(0)), Some(Offset(3)));
     q.at(1_000);
-    assert_eq!(q.take("a", 9), "0-0#1");
+    assert_eq!(q.take("a", 9), "0-0#1, 2-2#1");
 }
 
 fn only_a_few_records_among_finished_ones_are_scattered() {

@@ -163,6 +163,10 @@ impl SharePartition {
         let is_available = |run: &Run| matches!(run.state, State::Available(_));
         let known = before.window.runs().iter();
         for old in known.filter(|run| run.is_inspected && is_available(run)) {
+            // The coordinator has no state after the last record that was delivered.
+            if old.count == 0 && old.first == self.window.end() && self.has_room() {
+                self.window.extend(old.end);
+            }
             self.window.update(old.first..old.end, |run| {
                 // A reset can bring back a delay that an operator has ended.
                 if is_available(run) && run.count == old.count {
