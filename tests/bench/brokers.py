@@ -73,7 +73,7 @@ def wait_for_the_disk(folder):
     """A run leaves pages to write and files to delete. The syncs of the next run would wait for them."""
     free = None
     # Other programs can change the free space all the time.
-    for _ in range(20):
+    for _ in range(60):
         os.sync()
         before, free = free, shutil.disk_usage(folder).free
         if before is not None and abs(free - before) < 2**20:
@@ -109,6 +109,9 @@ class Brokers:
     def prepare(self, row, words):
         """Gets ready for a run. Returns the arguments of `ottla bench` for this side."""
         return words + row.durability.ottla_options.split()
+
+    def clean_up(self):
+        """After a run. `ottla bench` has deleted its topic."""
 
     def can_run(self, row):
         return True
@@ -221,10 +224,12 @@ class OneRun(Brokers):
         self.program, self.process = Path(program).resolve(), stack.enter_context(ExitStack())
         return self
 
-    def restart(self, *arguments):
+    def clean_up(self):
         self.process.close()
         shutil.rmtree(self.folder)
         self.folder.mkdir()
+
+    def launch(self, *arguments):
         process = subprocess.Popen([self.program, *arguments], cwd=self.folder, stdout=subprocess.DEVNULL)
         self.process.enter_context(process)
         self.process.callback(process.kill)
@@ -240,7 +245,7 @@ class Tansu(OneRun):
 
     def prepare(self, row, words):
         url = f"tcp://{self.address}"
-        self.restart("broker", f"--listener-url={url}", f"--advertised-listener-url={url}", "--storage-engine=sqlite://tansu.db")
+        self.launch("broker", f"--listener-url={url}", f"--advertised-listener-url={url}", "--storage-engine=sqlite://tansu.db")
         return [*words, "--keep"]
 
     def can_run(self, row):
@@ -258,7 +263,7 @@ class Floor(OneRun):
         if "-p" in words:
             at = words.index("-p")
             partitions, words = words[at + 1], words[:at] + words[at + 2 :]
-        self.restart(str(self.port), ".", partitions, self.flags(row), str(os.cpu_count()))
+        self.launch(str(self.port), ".", partitions, self.flags(row), str(os.cpu_count()))
         return [*words, "--topic", "floor"]
 
     def flags(self, row):

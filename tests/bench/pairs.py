@@ -13,12 +13,12 @@ from statistics import median
 
 sys.dont_write_bytecode = True
 import network  # noqa: E402
+from aims import DISK, FLOOR, print_aims  # noqa: E402
 from brokers import Floor, PlainFloor, SyncedFloor, Tansu, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from chart import bars  # noqa: E402
 from disk import rates  # noqa: E402
+from figures import number, ratio  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
-
-DISK = "disk"
 
 
 def options():
@@ -28,6 +28,7 @@ def options():
     add("--only", default="", metavar="NAME,...", help="only rows whose names start with one of these")
     add("--pairs", type=int, default=5, help="turns (default: 5)")
     add("--seconds", type=float, default=10, help="measured time of a run (default: 10)")
+    add("--bulk-seconds", type=float, default=30, help="the same for rows that fill the page cache (default: 30)")
     add("--warm-up", type=float, default=2, help="seconds before that (default: 2)")
     add("--prime", type=float, default=60, help="seconds of load for Kafka's JIT compiler first (default: 60)")
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
@@ -43,23 +44,24 @@ def options():
     return parser.parse_args()
 
 
-def measure(args, row, side):
+def seconds_of(args, row):
+    return args.bulk_seconds if row.is_bulk else args.seconds
+
+
+def measure(args, row, side, seconds):
     """One run. Returns its result."""
     command = side.command(args.ottla, "bench", *side.prepare(row, f"{row.command} {row.durability.options}".split()))
     if "--once" not in command:
-        command += ["--duration", f"{args.seconds * 1e3:.0f}ms", "--warm-up", f"{args.warm_up * 1e3:.0f}ms"]
-    if args.nodes > 1:
-        command += ["-r", str(args.nodes), "-c", "min.insync.replicas=2"]
+        command += ["--duration", f"{seconds * 1e3:.0f}ms", "--warm-up", f"{args.warm_up * 1e3:.0f}ms"]
+    if side.nodes > 1:
+        command += ["-r", str(side.nodes), "-c", "min.insync.replicas=2"]
     command += ["--pid", ",".join(map(str, side.pids)), "--label", side.name, "--output", "json"]
     wait_for_the_disk(side.folder)
     done = subprocess.run(command, env=plain_environment(), capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise SystemExit(f"{row.name} on {side.name}: {done.stderr}")
+    side.clean_up()
     return json.loads(done.stdout)
-
-
-def number(value):
-    return f"{value:.{sum(value < limit for limit in (100, 10))}f}"
 
 
 def context(runs):
@@ -72,11 +74,6 @@ def context(runs):
     broker = both(lambda run: run["broker"]["cpu_seconds"] / run["seconds"])
     generator = both(lambda run: run["generator_cpu_seconds"] / run["seconds"])
     return " / ".join(latencies), f"{broker}, {generator}"
-
-
-def ratio(ours, theirs):
-    ratios = [a / b for a, b in zip(ours, theirs) if b]
-    return f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})" if ratios else ""
 
 
 def print_table(sides, rows, results):
@@ -128,14 +125,14 @@ def compare(args, rows, stack):
     rests = [side.rest(args.rest) for side in sides]
     for side in sides:
         if side.is_kafka and args.prime:
-            priming = argparse.Namespace(**{**vars(args), "seconds": args.prime / len(rows), "warm_up": 0})
+            priming = argparse.Namespace(**{**vars(args), "warm_up": 0})
             for row in rows:
-                measure(priming, PEAK if row.share else row, side)
+                measure(priming, PEAK if row.share else row, side, args.prime / len(rows))
     if any(row.share for row in rows):
-        peak = median(measure(args, PEAK, sides[-1])["series"][0]["records_per_second"] for _ in range(3))
+        peak = median(measure(args, PEAK, sides[-1], args.seconds)["series"][0]["records_per_second"] for _ in range(3))
         print(f"The peak of {sides[-1].name} with one consumer is {peak:.0f} records a second.\n")
         rows = [row.at(peak) for row in rows]
-    others = [(Floor, "floor", args.floor), (PlainFloor, "plain floor", args.floor)]
+    others = [(Floor, FLOOR, args.floor), (PlainFloor, "plain floor", args.floor)]
     others += [(SyncedFloor, "synced floor", args.synced_floor), (Tansu, "Tansu", args.tansu)]
     # These take their ports only when a run begins.
     others = [kind(name, folder, 1, args.port + 10 * at).start(stack, it) for at, (kind, name, it) in enumerate(others, 1) if it]
@@ -145,7 +142,7 @@ def compare(args, rows, stack):
             present = [side for side in sides + others if side.can_run(row)]
             # Each turn starts with the other side.
             for side in present[::-1] if turn % 2 else present:
-                run = measure(args, row, side)
+                run = measure(args, row, side, seconds_of(args, row))
                 results.setdefault((row.name, side.name), []).append(run)
                 if args.save:
                     (args.save / f"{row.name}-{side.name}-{turn + 1}.json").write_text(json.dumps(run))
@@ -154,11 +151,13 @@ def compare(args, rows, stack):
                 print(f"{row.name:23} {side.name:12}", "; ".join([told, *run["warnings"]]), file=sys.stderr)
             if args.disk and row.disk:
                 wait_for_the_disk(folder)
-                run = {"series": [rates(folder, row.disk, args.nodes, args.seconds)]}
+                run = {"series": [rates(folder, row.disk, args.nodes, seconds_of(args, row))]}
                 results.setdefault((row.name, DISK), []).append(run)
     print_table(sides + others, rows, results)
     if args.disk:
         print_limits(rows, results)
+    if args.floor:
+        print_aims(rows, args.nodes, results)
     if args.chart:
         args.chart.write_text(chart(sides, rows, results))
     for side, rest in zip(sides, rests):
@@ -175,8 +174,10 @@ def main():
     rows = [row for row in rows if args.nodes == 1 or row.durability not in (WRITTEN, READ)]
     if not rows:
         raise SystemExit("there is no such row: see --list")
-    if (args.floor or args.synced_floor or args.tansu) and (args.nodes > 1 or args.tls or args.rtt is not None):
-        raise SystemExit("the floors and Tansu run with one node, on loopback and without TLS")
+    if (args.floor or args.synced_floor or args.tansu) and (args.tls or args.rtt is not None):
+        raise SystemExit("the floors and Tansu run on loopback and without TLS")
+    if (args.synced_floor or args.tansu) and args.nodes > 1:
+        raise SystemExit("the synced floor and Tansu cannot replicate: leave out --nodes")
     if args.list:
         for row in rows:
             meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"

@@ -57,6 +57,11 @@ class Row(NamedTuple):
     # What shows the disk's limit, if the row has one.
     disk: Writes | None = None
 
+    @property
+    def is_bulk(self):
+        """Kafka's page cache takes the first gigabytes of such a row without the disk, so it needs long runs."""
+        return self.disk == LARGE_WRITES
+
     def at(self, peak):
         if not self.share:
             return self

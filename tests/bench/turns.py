@@ -11,7 +11,7 @@ from statistics import median
 import light_load
 import network
 from brokers import parser_with_sides, sides_of
-from pairs import number, ratio
+from figures import number, ratio
 
 
 def parser(description, rows):
