@@ -48,7 +48,7 @@ pub(crate) const BROKEN_MS: u64 = 45_000;
 /// Before that, logs can still be opening, or outside their ISRs.
 pub(crate) const HANG_FROM_MS: u64 = 3_000;
 
-/// Whether only one broker has faults, these last to the end, and they leave enough replicas.
+/// Whether only one broker has faults that last to the end, and they leave enough replicas.
 pub(crate) fn has_one_bad_broker(scenario: &Scenario) -> bool {
     let (cluster, world) = (&scenario.cluster, &scenario.world);
     (has_one_bad_disk(scenario) || has_broken_links(scenario))
@@ -58,21 +58,32 @@ pub(crate) fn has_one_bad_broker(scenario: &Scenario) -> bool {
         && !(world.network || world.disk_errors || world.disk_slow || world.damage)
 }
 
-/// All links break at the same time, and their broker is no voter.
+/// All links break at the same time, and their broker is no voter. A broker may be down until then.
 fn has_broken_links(scenario: &Scenario) -> bool {
-    let (cluster, Some(first)) = (&scenario.cluster, scenario.faults.first()) else {
+    let cluster = &scenario.cluster;
+    let (kills, cuts): (Vec<_>, Vec<_>) =
+        (scenario.faults.iter()).partition(|it| matches!(it.fault, Fault::Kill(_)));
+    let Some(first) = cuts.first() else {
         return false;
     };
     let lasts = |it: &Planned| {
         matches!(it.fault, Fault::CutLink(cut) if (BROKEN_MS..=cut.ms).contains(&scenario.storm_ms))
             && (&it.on, it.at_ms) == (&first.on, first.at_ms)
     };
-    let is_hit = |index| first.on == Target::Nodes(vec![node_id(index).0]);
-    scenario.faults.iter().all(lasts)
+    let is_over = |it: &Planned| {
+        matches!(it.fault, Fault::Kill(kill) if kill.down_ms <= first.at_ms) && it.at_ms == 0
+    };
+    let hits_a_broker = |fault: &Planned| {
+        (cluster.nodes.iter().enumerate()).any(|(index, it)| {
+            it.role == Role::Broker && fault.on == Target::Nodes(vec![node_id(index).0])
+        })
+    };
+    cuts.iter().copied().all(lasts)
+        && kills.len() <= 1
+        && kills.into_iter().all(is_over)
+        && scenario.faults.iter().all(hits_a_broker)
         && first.at_ms >= HANG_FROM_MS
         && cluster.replicas() >= 3
-        && (cluster.nodes.iter().enumerate())
-            .any(|(index, it)| it.role == Role::Broker && is_hit(index))
 }
 
 /// The disk is full or hangs.

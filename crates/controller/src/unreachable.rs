@@ -88,11 +88,19 @@ impl Reachability {
         if witnesses.len() < witnesses_min || mutant!("REP-unreachable") {
             return;
         }
+        let active = draft.image().brokers().filter(|it| it.is_active());
+        let active: Vec<BrokerId> = active.map(|it| it.id).collect();
         let is_due = |it: &PartitionRegistration| {
+            // If the ISR has too few followers, the other running replicas must confirm what they say.
+            let asks_all = it.isr.len() <= witnesses_min && !mutant!("REP-unreachable/c");
+            let is_asked = |id: &BrokerId| it.isr.contains(id) || asks_all && active.contains(id);
+            let asked =
+                || (it.replicas.iter().copied()).filter(|id| *id != leader.id && is_asked(id));
             it.leader == leader.id
-                && it.isr.len() > witnesses_min
-                && followers(it).all(|id| witnesses.contains(&id.0))
-                && !followers(it).any(|one| followers(it).any(|other| self.misses(one, other)))
+                && it.isr.len() > 1
+                && asked().count() >= witnesses_min
+                && asked().all(|id| witnesses.contains(&id.0))
+                && !asked().any(|one| asked().any(|other| self.misses(one, other)))
         };
         let all = draft.image().topics().flat_map(|it| it.partitions.values());
         let partitions = all.filter(|it| is_due(it)).count();

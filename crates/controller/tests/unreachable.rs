@@ -61,10 +61,35 @@ fn a_second_broker_may_have_the_same_fault() {
 }
 
 #[test]
-fn followers_outside_the_isr_do_not_count() {
+fn a_replica_outside_the_isr_can_confirm_a_lone_follower() {
+    let cases: [(Heartbeats, &str); 4] = [
+        (DESERTED, "leader 3 isr [3] elr [1]"),
+        (&[(1, &[]), (2, &[]), (3, &[1])], "leader 1 isr [1, 3]"),
+        (&[(1, &[]), (2, &[1]), (3, &[])], "leader 1 isr [1, 3]"),
+        (&[(1, &[]), (2, &[1, 3]), (3, &[1])], "leader 1 isr [1, 3]"),
+    ];
+    for (heartbeats, state) in cases {
+        let host = &mut Host::cluster(&[]);
+        assert_eq!(host.alter_isr(1, &[1, 3]), ErrorCode::NONE);
+        assert_eq!(after(host, 30, heartbeats), state);
+    }
+}
+
+#[test]
+fn a_replica_that_is_down_has_no_say() {
     let host = &mut Host::cluster(&[]);
+    assert_eq!(host.reassign(Some(&[1, 2, 3, 4])), ErrorCode::NONE);
     assert_eq!(host.alter_isr(1, &[1, 3]), ErrorCode::NONE);
-    assert_eq!(after(host, 30, DESERTED), "leader 1 isr [1, 3]");
+    after(host, 30, DESERTED);
+    assert_eq!(host.partition().leader.0, 3);
+}
+
+/// It can have taken records with `acks=1` for hours, and an election would lose them.
+#[test]
+fn it_stays_if_it_is_alone_in_the_isr() {
+    let host = &mut Host::cluster(&[]);
+    assert_eq!(host.alter_isr(1, &[1]), ErrorCode::NONE);
+    assert_eq!(after(host, 30, DESERTED), "leader 1 isr [1] elr [2, 3]");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //! gets the usual answer, because this can be the last broker that runs.
 //!
 //! Some clients keep a connection only for metadata. So do tools, which need the names of the leaders.
-//! Such a connection is only closed after some seconds.
+//! Such a connection is only closed after some seconds. A follower closes it, too, if it may name old leaders.
 
 use env::{Clock, Env};
 use metadata::Image;
@@ -23,6 +23,8 @@ const PATIENCE_MS: i64 = 3_000;
 pub(crate) struct Farewell {
     /// Whether the connection has had a request for the leader of a partition.
     needs_leaders: bool,
+    /// A member of a group can take a closed connection for the end of its generation.
+    has_member: bool,
     /// From then on, a doubtful answer ends the connection.
     ends_at: Option<Mono>,
 }
@@ -37,6 +39,14 @@ impl Farewell {
                 | ApiKey::OFFSET_FOR_LEADER_EPOCH
                 | ApiKey::SHARE_FETCH
         );
+        self.has_member |= matches!(
+            request,
+            ApiKey::JOIN_GROUP
+                | ApiKey::HEARTBEAT
+                | ApiKey::CONSUMER_GROUP_HEARTBEAT
+                | ApiKey::SHARE_GROUP_HEARTBEAT
+                | ApiKey::STREAMS_GROUP_HEARTBEAT
+        );
     }
 
     /// Takes the next step with an answer to Metadata.
@@ -46,19 +56,28 @@ impl Farewell {
         image: &Image,
         topics: &mut [MetadataResponseTopic],
     ) -> Result<(), Closing> {
-        let (contacts, now) = (&context.replication.contacts, context.env.clock().mono());
+        let (replication, now) = (&context.replication, context.env.clock().mono());
+        let (contacts, unanswered) = (&replication.contacts, &replication.unanswered);
         if !contacts.lacks_controller(now) || mutant!("REP-cut-off/b") {
             self.ends_at = None;
             return Ok(());
         }
         let ends_at = self.ends_at;
+        let may_doubt_others = !self.needs_leaders && !self.has_member && !mutant!("REP-cut-off/f");
+        // A leader that answers as usual has probably not been replaced.
+        let silent = unanswered.silent_leaders(now, image);
+        let is_stale = |leader: i32| contacts.has_missed_an_election() || silent.contains(&leader);
         for topic in topics {
             let known = image
                 .topic_by_id(topic.topic_id)
                 .into_iter()
                 .flat_map(|it| it.partitions.values());
             for (told, known) in topic.partitions.iter_mut().zip(known) {
-                if known.leader != image.node_id() || !contacts.may_be_replaced(now, known) {
+                let is_doubtful = match known.leader == image.node_id() {
+                    true => contacts.may_be_replaced(now, known),
+                    false => may_doubt_others && is_stale(known.leader.0),
+                };
+                if !is_doubtful {
                     continue;
                 }
                 if ends_at.is_some_and(|at| at <= now) {

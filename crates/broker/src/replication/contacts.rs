@@ -4,7 +4,7 @@
 //! Both kinds of contact end before its session does. That is no proof, and no commit relies on it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use metadata::{Image, PartitionRegistration};
@@ -15,6 +15,7 @@ use types::{BrokerId, Mono, mutant};
 pub(crate) struct Contacts {
     controller: AtomicU64,
     followers: Mutex<BTreeMap<BrokerId, Mono>>,
+    has_missed_an_election: AtomicBool,
 }
 
 impl Contacts {
@@ -24,6 +25,18 @@ impl Contacts {
         let interval_ms = image.broker_config().broker_heartbeat_interval_ms;
         let until = asked_at.after_ms((session_ms(image) * 2 / 3).max(interval_ms * 3 / 2));
         self.controller.store(until.0, Ordering::Relaxed);
+        self.has_missed_an_election.store(false, Ordering::Relaxed);
+    }
+
+    /// A leader has refused a fetch of this broker for its old leader epoch.
+    pub fn epoch_was_fenced(&self, now: Mono) {
+        if self.lacks_controller(now) {
+            self.has_missed_an_election.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub fn has_missed_an_election(&self) -> bool {
+        self.has_missed_an_election.load(Ordering::Relaxed)
     }
 
     /// A follower has sent a fetch, which can wait here until `deadline`.

@@ -192,6 +192,9 @@ impl<E: Env> Partition<E> {
     /// The leader has answered a fetch at `asked`.
     pub fn fetched(&mut self, work: &mut Work<E>, asked: FetchPosition, mut data: PartitionData) {
         work.dirty.push(self.id);
+        if data.error_code == ErrorCode::FENCED_LEADER_EPOCH.0 {
+            (work.config.replication.contacts).epoch_was_fenced(work.now().mono);
+        }
         let records = data.records.take().unwrap_or_default().into_bytes();
         if let Some(rate) = self.follower_rate(work) {
             sometimes!(Common: "a follower is throttled");

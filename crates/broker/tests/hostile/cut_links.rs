@@ -1,7 +1,7 @@
 //! Links between nodes stay down, while clients reach all brokers.
 
 use metadata::configs::broker::RACK_AWARE_SELECTOR;
-use protocol::Str;
+use protocol::{HeartbeatRequest, Str};
 use types::ErrorCode;
 use world::{Profile, SimEnv};
 
@@ -199,13 +199,19 @@ pub fn a_leader_stays_while_a_long_answer_is_on_its_way() {
     assert_eq!(cluster.leader_and_isr(&topic).0, 1);
 }
 
-#[test]
-pub fn a_connection_for_metadata_gets_leaders_and_then_ends() {
-    let (mut cluster, topic) = with_cut_links(1, &[0]);
+/// What a broker answers to three requests on one connection, two sessions from now.
+fn leaders_named_by(
+    broker: i32,
+    (mut cluster, topic): (Cluster, Str),
+    first: Option<HeartbeatRequest>,
+) -> Vec<Option<i32>> {
     cluster.wait(2 * SESSION_MS);
     let env = cluster.world.env(cluster.client);
     let asking = async move {
-        let (mut wire, mut leaders) = (Wire::at(&env, &host(1), PORT).await, Vec::new());
+        let (mut wire, mut leaders) = (Wire::at(&env, &host(broker), PORT).await, Vec::new());
+        if let Some(heartbeat) = first {
+            wire.ask(&heartbeat, 4, 1_000).await.unwrap();
+        }
         for _ in 0..3 {
             let answer = wire.ask(&make(&topic), 12, 1_000).await;
             leaders.push(answer.map(|it| it.topics[0].partitions[0].leader_id));
@@ -213,10 +219,36 @@ pub fn a_connection_for_metadata_gets_leaders_and_then_ends() {
         }
         leaders
     };
-    assert_eq!(
-        cluster.world.block_on(cluster.client, asking).unwrap(),
-        [Some(1), Some(1), None]
-    );
+    cluster.world.block_on(cluster.client, asking).unwrap()
+}
+
+#[test]
+pub fn a_connection_for_metadata_gets_leaders_and_then_ends() {
+    let leaders = leaders_named_by(1, with_cut_links(1, &[0]), None);
+    assert_eq!(leaders, [Some(1), Some(1), None]);
+}
+
+#[test]
+pub fn a_follower_that_may_name_an_old_leader_ends_a_connection_for_metadata() {
+    for others in [&[0][..], &[0, 1, 3]] {
+        let (mut cluster, topic) = with_cut_links(2, others);
+        cluster.elect(&topic, &[3, 1, 2]);
+        let leaders = leaders_named_by(2, (cluster, topic), None);
+        assert_eq!(leaders, [Some(1), Some(1), None], "cut off from {others:?}");
+    }
+}
+
+#[test]
+pub fn a_follower_keeps_that_connection_if_only_the_controller_is_away() {
+    let leaders = leaders_named_by(2, with_cut_links(0, &[1, 2, 3]), None);
+    assert_eq!(leaders, [Some(1); 3]);
+}
+
+#[test]
+pub fn a_follower_keeps_the_connection_of_a_member_of_a_group() {
+    let heartbeat = Some(HeartbeatRequest::default());
+    let leaders = leaders_named_by(2, with_cut_links(2, &[0, 1, 3]), heartbeat);
+    assert_eq!(leaders, [Some(1); 3]);
 }
 
 #[test]

@@ -86,6 +86,7 @@ const OWN: &[(&str, fn())] = &[
     ("REP-cut-off/c", crate::cut_links::a_follower_that_is_cut_off_sends_its_rack_to_the_leader),
     ("REP-cut-off/d", crate::queues::a_leader_that_is_cut_off_sends_a_busy_worker_away),
     ("REP-cut-off/e", crate::cut_links::a_connection_for_metadata_gets_leaders_and_then_ends),
+    ("REP-cut-off/f", crate::cut_links::a_follower_that_may_name_an_old_leader_ends_a_connection_for_metadata),
     ("CMP-load/b", crate::coordinator::a_load_misses_no_tombstone),
     ("SHR-summaries", crate::monitors::abandoned_share_groups_need_few_connections_and_hide_no_other),
     ("CTL-deposed", crate::quorum::a_controller_that_may_be_replaced_confirms_no_unchanged_settings),

@@ -264,6 +264,11 @@ fn break_links(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         };
         plan(scenario, at_ms, node(broker), cut.into());
     }
+    // Another broker returns just then, and is still outside its ISRs.
+    if rng.below(3) == 0 {
+        let other = 2 + (broker - 1 + rng.below(2) as i32) % 3;
+        plan(scenario, 0, node(other), Kill { down_ms: at_ms }.into());
+    }
 }
 
 /// The fragile broker fails in rounds. The other one keeps its disk, so nothing may be lost.
