@@ -34,10 +34,13 @@ class Row(NamedTuple):
     partitions: int
     # The leader can still open connections, as behind a firewall.
     only_inbound: bool = False
+    # A follower is down, and returns after the cut. Only the nodes of Ottla can be started again.
+    restarts: bool = False
 
 
 # With one partition, clients need no connection to another broker.
 ROWS = [Row("one-partition", 1), Row("three-partitions", 3), Row("firewall", 3, only_inbound=True)]
+ROWS += [Row("restart", 1, only_inbound=True, restarts=True)]
 
 
 def ip(line):
@@ -51,6 +54,15 @@ def cut(stack, side, row, node):
             rule = f"priority 1 uidrange {user}-{user} dport {port}-{port + 1} blackhole"
             ip(f"rule add {rule}")
             stack.callback(ip, f"rule del {rule}")
+
+
+def cut_during_a_restart(stack, side, row, node):
+    follower = node % NODES + 1
+    process = side.processes[follower - 1]
+    process.terminate()
+    process.wait()
+    cut(stack, side, row, node)
+    side.launch(stack, follower, process.args)
 
 
 def java(stack, side, tool, options):
@@ -114,8 +126,9 @@ def measure(args, row, kind, name, program):
         ottla = partial(side.start(stack, *program).ask, args.ottla)
         ottla(f"topic create load -p {row.partitions} -r {NODES} -c min.insync.replicas=2 -c message.timestamp.type=LogAppendTime")
         leader = json.loads(ottla("topic describe load --output json"))[0]["partitions"][0]["leader"]
+        strike = cut_during_a_restart if row.restarts else cut
         with ExitStack() as clients:
-            began, arrivals = run_clients(clients, side, row, args.seconds, partial(cut, stack, side, row, leader))
+            began, arrivals = run_clients(clients, side, row, args.seconds, partial(strike, stack, side, row, leader))
         audit = consumer(stack, f"127.0.0.1:{side.port + 2 * (leader % NODES)}", row)
         while records := audit.consume(100_000, 2):
             for record in (it for it in records if it.partition() == 0):
@@ -132,7 +145,7 @@ def longest_pause(times, began, end):
 
 def main():
     parser = parser_with_sides(__doc__)
-    parser.add_argument("--only", default="", metavar="NAME", help="one-partition, three-partitions, or firewall")
+    parser.add_argument("--only", default="", metavar="NAME", help="one-partition, three-partitions, firewall, or restart")
     parser.add_argument("--seconds", type=int, default=60, help="how long to watch (default: 60)")
     args = parser.parse_args()
     if not os.environ.get("BENCH_NAMESPACE"):
@@ -141,7 +154,7 @@ def main():
         ip(line)
     print(f"| row | client | longest pause in s: {', '.join(it[1] for it in sides_of(args))} |\n|---|---|--:|")
     for row in turns.chosen(args, ROWS):
-        sides = [measure(args, row, *it) for it in sides_of(args)]
+        sides = [measure(args, row, *it) for it in sides_of(args) if not (row.restarts and it[0].is_kafka)]
         for client in sides[0]:
             print(f"| {row.name} | {client} | {', '.join(it[client] for it in sides)} |", flush=True)
 
