@@ -119,6 +119,8 @@ def run_clients(stack, side, row, seconds, strike):
 
 def measure(args, row, kind, name, program):
     """The longest pause of each client. For a producer, that is between its records in the new leader's log."""
+    if row.restarts and kind.is_kafka:
+        return {}
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
         side = kind(name, folder, NODES, args.port)
@@ -154,9 +156,9 @@ def main():
         ip(line)
     print(f"| row | client | longest pause in s: {', '.join(it[1] for it in sides_of(args))} |\n|---|---|--:|")
     for row in turns.chosen(args, ROWS):
-        sides = [measure(args, row, *it) for it in sides_of(args) if not (row.restarts and it[0].is_kafka)]
+        sides = [measure(args, row, *it) for it in sides_of(args)]
         for client in sides[0]:
-            print(f"| {row.name} | {client} | {', '.join(it[client] for it in sides)} |", flush=True)
+            print(f"| {row.name} | {client} | {', '.join(it.get(client, 'not run') for it in sides)} |", flush=True)
 
 
 if __name__ == "__main__":
