@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use ottla_tests::conformance::compare::{Difference, compare, document, exchanges};
+use ottla_tests::conformance::compare::{Difference, compare, exchanges};
 use ottla_tests::conformance::run::run;
 use ottla_tests::conformance::servers::{Server, ottla_binary};
-use ottla_tests::conformance::{differences, root, schemas, sessions};
+use ottla_tests::conformance::{differences, schemas, sessions};
 
 /// A lower limit, so that sessions are not removed by accident.
 const EXCHANGES_MIN: usize = 1500;
@@ -143,11 +143,4 @@ fn every_api_is_asked_in_every_version() {
         let missing: Vec<_> = (from..=to).filter(|v| !versions.contains(v)).collect();
         assert!(missing.is_empty(), "{api} is never asked in {missing:?}");
     }
-}
-
-#[test]
-fn the_page_about_differences_is_up_to_date() {
-    let page = std::fs::read_to_string(root().join("docs/COMPATIBILITY.md")).unwrap();
-    let made = document(&sessions(&[]).unwrap(), &differences().unwrap());
-    assert!(page == made, "run `cargo xtask conformance docs`");
 }

@@ -351,7 +351,8 @@ pub fn document(sessions: &[Session], differences: &Differences) -> String {
          Metadata lists a fenced broker for [one more second](decisions/0092-restarts-and-early-checks.md).\n\
          A fetch of stable offsets [writes a tombstone](decisions/0094-coordinators-prove-themselves.md) to a replicated `__consumer_offsets`.\n\
          A leader that has lost both the controller and a follower [refuses producers and end offsets](decisions/0095-leaders-that-are-cut-off.md).\n\
-         A leader that its followers cannot reach [is replaced](decisions/0097-leaders-that-nobody-reaches.md). A large batch with `acks=1` [can time out](decisions/0098-waits-hold-no-shared-memory.md).\n\n",
+         A leader that its followers cannot reach [is replaced](decisions/0097-leaders-that-nobody-reaches.md). A broker that has lost the controller and may name old leaders [closes connections that only ask for metadata](decisions/0106-broken-links-after-a-restart.md#a-follower-that-is-cut-off-sends-clients-away).\n\
+         A large batch with `acks=1` [can time out](decisions/0098-waits-hold-no-shared-memory.md).\n\n",
     );
     out.push_str("## What is compared\n\n| API | Exchanges |\n|---|---|\n");
     for (api, (exchanges, _)) in &count {

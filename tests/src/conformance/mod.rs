@@ -83,3 +83,19 @@ pub fn differences() -> Result<Differences> {
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     Differences::parse(&text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_about_differences_is_up_to_date() {
+        let page = std::fs::read_to_string(root().join("docs/COMPATIBILITY.md")).unwrap();
+        let made = compare::document(&sessions(&[]).unwrap(), &differences().unwrap());
+        assert!(
+            page == made,
+            "docs/COMPATIBILITY.md is generated: make your change in tests/conformance/differences.toml \
+             or tests/src/conformance/compare.rs, then run `cargo xtask conformance docs`"
+        );
+    }
+}
