@@ -135,6 +135,11 @@ impl Unsynced {
         let sectors = blocks[from as usize..to as usize].as_chunks().0;
         digests::extend(&mut self.digests, sectors);
         let last = end / sector * sector;
+        let new = self.digests.len() - sectors.len();
+        let full = &sectors[..(last - first) as usize / SECTOR];
+        // Only the first sector can have had other content than zeros.
+        let earlier = self.partial.iter().rev().take_while(|it| it.end > first);
+        digests::avoid_collisions(&mut self.digests[new..], full, earlier.map(|it| it.crc));
         self.partial.extend(PartialSector::new(
             end,
             &blocks[(last - aligned_start) as usize..],
@@ -191,7 +196,7 @@ pub enum SectorState {
     New,
     /// The content before that job: zeros, or the end of an earlier write.
     Missing,
-    /// Neither.
+    /// Neither, as far as the claim shows. A later write or a replaced digest also has this result.
     Garbage,
 }
 
@@ -358,16 +363,22 @@ impl Claim {
         let expected = position
             .checked_sub(self.digests_from)
             .and_then(|from| self.digests.get(from as usize / SECTOR));
-        if expected == Some(&digest(&whole)) {
+        let crc = records::crc32c(&whole);
+        let end = self.intended.position;
+        let is_here = |it: &PartialSector| it.end / SECTOR as u32 == position / SECTOR as u32;
+        let is_new = match self.partial.iter().find(|it| it.end == end && is_here(it)) {
+            // The digest of the last sector can fit by chance, or include a later write that was cut off.
+            Some(last) if !mutant!("OWN-digest") => last.crc == crc,
+            _ => expected == Some(&digest(&whole)),
+        };
+        if is_new {
             return SectorState::New;
         }
         let never_written = position >= self.confirmed.position && whole == [0u8; SECTOR];
-        let crc = records::crc32c(&whole);
         let is_earlier = |partial: &PartialSector| {
             let filled = partial.end as usize % SECTOR;
             let ends_there = mutant!("STO-01/d") && whole[filled..].iter().all(|byte| *byte == 0);
-            partial.end / SECTOR as u32 == position / SECTOR as u32
-                && (partial.crc == crc || ends_there)
+            is_here(partial) && partial.end <= end && (partial.crc == crc || ends_there)
         };
         match expected {
             _ if never_written || self.partial.iter().any(is_earlier) => SectorState::Missing,
@@ -531,6 +542,21 @@ mod tests {
             "it ends there by chance"
         );
         assert_eq!(held(0, 0), SectorState::Garbage, "it held something");
+    }
+
+    #[test]
+    fn the_last_sector_is_not_missing_whatever_became_of_a_later_write() {
+        for later_end in [400, 4096] {
+            let mut unsynced = Unsynced::default();
+            let blocks = |end: usize| [vec![7; end], vec![0; 4096 - end]].concat();
+            unsynced.note(0, 100, 300, &blocks(300));
+            unsynced.note(0, 300, later_end as u32, &blocks(later_end));
+            let claim = unsynced.claim(1, mark(1, 100), mark(2, 300), DIGESTS_MAX);
+            for end in [300, later_end] {
+                let state = claim.compare_sector(0, &blocks(end));
+                assert_ne!(state, SectorState::Missing, "{end} of {later_end}");
+            }
+        }
     }
 
     #[test]

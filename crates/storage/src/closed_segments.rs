@@ -121,12 +121,15 @@ impl<D: Disk> Log<D> {
         listing: &Listing,
         active: i64,
     ) -> Result<(), StorageError> {
-        for (base, name) in &listing.side_files {
-            let is_known = self.segments.get(*base).is_some() || *base == active;
-            if *base < active && !is_known {
-                sometimes!(Uncommon: "recovery deletes a file of a deleted segment");
-                self.dir.remove(name).await?;
-            }
+        let is_old = |base| base < active && self.segments.get(base).is_none();
+        let old = Vec::from_iter(listing.side_files.iter().filter(|(base, _)| is_old(*base)));
+        if !old.is_empty() && !mutant!("OWN-unsynced-state") {
+            // After a kill, `log-state` may not be durable yet. The old one needs these files.
+            self.dir.sync().await?;
+        }
+        for (_, name) in old {
+            sometimes!(Uncommon: "recovery deletes a file of a deleted segment");
+            self.dir.remove(name).await?;
         }
         Ok(())
     }

@@ -1,6 +1,11 @@
 //! The digests of sectors, which [`crate::claims`] keeps. Every written byte passes through here.
 
+use types::mutant;
+
 use crate::claims::SECTOR;
+
+/// The CRC-32C of a sector that was never written.
+const CRC_OF_ZEROS: u32 = 0x30fc_edc0;
 
 /// The CRC-32C of a sector, folded to 16 bits.
 pub(crate) fn digest(sector: &[u8; SECTOR]) -> u16 {
@@ -19,6 +24,38 @@ pub(crate) fn extend(out: &mut Vec<u16>, sectors: &[[u8; SECTOR]]) {
             of_four([&sectors[a], &sectors[b], &sectors[c], &sectors[d]]);
     }
     out.extend(sectors[4 * quarter..].iter().map(digest));
+}
+
+/// Replaces each digest that also fits the old content of its sector. That is one in 65,536.
+/// Recovery would not see that such a sector is missing, and would report a torn write as damage.
+/// `before_first` has the CRCs of what earlier writes left in the first sector.
+pub(crate) fn avoid_collisions(
+    digests: &mut [u16],
+    sectors: &[[u8; SECTOR]],
+    before_first: impl Iterator<Item = u32> + Clone,
+) {
+    let may_look_empty = digests.contains(&fold(CRC_OF_ZEROS));
+    let mut all = digests.iter_mut().zip(sectors);
+    if let Some((digest, sector)) = all.next() {
+        avoid(digest, sector, before_first.chain([CRC_OF_ZEROS]));
+    }
+    if may_look_empty {
+        all.for_each(|(digest, sector)| avoid(digest, sector, [CRC_OF_ZEROS].into_iter()));
+    }
+}
+
+fn avoid(digest: &mut u16, sector: &[u8; SECTOR], old: impl Iterator<Item = u32> + Clone) {
+    let is_taken = |digest| old.clone().any(|crc| fold(crc) == digest);
+    if !is_taken(*digest) || *sector == [0; SECTOR] {
+        return;
+    }
+    // A sector that only got zeros needs its digest. Without it, it would always count as missing.
+    let crc = records::crc32c(sector);
+    if old.clone().all(|it| it != crc) && !mutant!("OWN-digest/b") {
+        while is_taken(*digest) {
+            *digest = digest.wrapping_add(1);
+        }
+    }
 }
 
 fn of_four(sectors: [&[u8; SECTOR]; 4]) -> [u16; 4] {

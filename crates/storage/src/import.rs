@@ -127,7 +127,7 @@ impl<D: Disk> Log<D> {
         }
         let gaps_to = gaps_to.min(self.log_end_offset());
         self.compacted = Compacted::new(Offset(0), gaps_to);
-        // The first job deletes the segments before the start.
+        // The segments before the start stay until the snapshot is written. Then retention deletes them.
         self.start = LogStart::new(Offset(start));
         self.move_start(log_start);
         if !listing.segments.is_empty() {

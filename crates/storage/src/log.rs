@@ -367,13 +367,14 @@ impl<D: Disk> Log<D> {
     pub(crate) fn state_file(&self, recovery: Mark, mut epochs: EpochCache) -> StateFile {
         let log_start = self.start.wanted();
         epochs.truncate_from_start(log_start);
+        let needed_from = self.snapshots.needed_from(log_start);
         StateFile {
             identity: self.dir.identity().clone(),
             log_start,
             recovery,
             waypoints: self.progress.waypoints_before(recovery),
             claims_floor: self.progress.last_claim(),
-            segments: self.segments.rows_for_state(recovery.segment, log_start),
+            segments: self.segments.rows_for_state(recovery.segment, needed_from),
             epochs: epochs.entries().to_vec(),
             faulty: self.damage.ranges().to_vec(),
             compacted: self.compacted_for_state(),

@@ -643,14 +643,20 @@ impl<D: Disk> Log<D> {
             .last()
             .map(|(range, _)| range.from.end_before());
         let end = lost.filter(|_| mutant!("STO-28")).unwrap_or(end);
+        if end > scanned.end {
+            sometimes!(Rare: "recovery ends before the log start");
+            state.producers.skip_deleted_batches();
+        }
         if end > scanned.end || !scanned.faulty.is_empty() {
-            sometimes!(Rare: "recovery ends before the log start" if end > scanned.end);
             // Keep the damaged segment unchanged, and append to a new one. Write its index, because
             // only its tags prove the batches around the damage.
             let next = self.new_active(end.0, &state, now);
             self.segments.roll(mark, next, now);
             self.segments.closed_on_disk(1);
             self.write_index(base).await?;
+            if !mutant!("OWN-b100176/c") {
+                self.keep_snapshot(end.0, &state);
+            }
             self.start_at(self.segment_start(end.0), Bytes::new());
             return Ok(state);
         }

@@ -3,7 +3,7 @@
 //! First a later start of the log is requested. [`crate::upkeep`] makes it durable, and the log
 //! starts there. The next upkeep deletes the files. So after a crash the log never starts before its
 //! files, and no record is refused that a crash could bring back. Only whole segments are deleted,
-//! and never the active one.
+//! and never the active one. A segment also waits for the snapshot of its producers.
 
 use env::{Disk, Wall};
 use partition::LogState;
@@ -112,7 +112,8 @@ impl<D: Disk> Log<D> {
     }
 
     fn drop_segments_before_start(&mut self) {
-        for row in self.segments.remove_before(self.start.offset()) {
+        let needed_from = self.snapshots.needed_from(self.start.offset());
+        for row in self.segments.remove_before(needed_from) {
             // The current `log-state` may still contain this segment.
             self.housekeeping.state_changed();
             let files = names::SEGMENT_FILES.map(|suffix| self.dir.segment_file(row.base, suffix));

@@ -173,9 +173,9 @@ impl<D: Disk> Segments<D> {
         self.active = segment.reactivate(place, seed, interval);
     }
 
-    /// Removes the closed segments before `log_start`, and returns their rows.
-    pub(crate) fn remove_before(&mut self, log_start: Offset) -> Vec<SegmentRow> {
-        let gone = |segment: &&Segment<D>| is_before_start(segment, log_start);
+    /// Removes the closed segments before `needed_from`, and returns their rows.
+    pub(crate) fn remove_before(&mut self, needed_from: Offset) -> Vec<SegmentRow> {
+        let gone = |segment: &&Segment<D>| is_before_start(segment, needed_from);
         let gone = self.closed.iter().take_while(gone).count();
         for segment in &self.closed[..gone] {
             // Readers must not take the missing file for damage.
@@ -186,13 +186,13 @@ impl<D: Disk> Segments<D> {
     }
 
     /// The closed segments for `log-state`, if the durable end is in the segment at `active`, and
-    /// the log starts at `log_start`.
-    pub(crate) fn rows_for_state(&self, active: i64, log_start: Offset) -> Vec<SegmentRow> {
+    /// no batch before `needed_from` is needed.
+    pub(crate) fn rows_for_state(&self, active: i64, needed_from: Offset) -> Vec<SegmentRow> {
         let closed = self
             .closed
             .iter()
             .filter(|segment| segment.row().base < active);
-        let kept = closed.filter(|segment| !is_before_start(segment, log_start));
+        let kept = closed.filter(|segment| !is_before_start(segment, needed_from));
         kept.map(|segment| *segment.row()).collect()
     }
 

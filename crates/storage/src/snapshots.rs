@@ -3,11 +3,15 @@
 //! Recovery needs a snapshot from before the active segment. Two are kept, because the newest can
 //! be damaged. A later one, from a clean stop, saves the next start from reading the active
 //! segment.
+//!
+//! A snapshot is written after its segment is closed. Until it is durable, recovery needs the batches
+//! of that segment, even if all its records are deleted. So code that closes a segment must ask for
+//! a snapshot after it.
 
 use std::path::PathBuf;
 
 use partition::ProducerState;
-use types::NextOffset;
+use types::{NextOffset, Offset, mutant};
 
 /// The number of snapshots to keep from before the active segment.
 const KEPT: usize = 2;
@@ -39,6 +43,15 @@ impl Snapshots {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    /// The first offset whose segment must stay if the log starts at `log_start`.
+    pub(crate) fn needed_from(&self, log_start: Offset) -> Offset {
+        let newest = self.kept.last().copied().unwrap_or_default().position();
+        if !self.waiting.is_empty() && newest < log_start && !mutant!("OWN-b100176") {
+            return newest;
+        }
+        log_start
     }
 
     /// The snapshots to write when the log is written up to `end`. A snapshot is never written

@@ -45,6 +45,9 @@ pub(crate) struct Upkeep {
     /// The new file `log-start`, if the segments from compaction or new batches have gaps.
     gaps_copy: Option<Bytes>,
     snapshots: Vec<(PathBuf, ProducerState)>,
+    /// Whether there are closed segments, which may be deleted once a snapshot counts as written.
+    /// Without any, the name of a snapshot becomes durable when the first one is closed.
+    has_closed_segments: bool,
     state: Option<Bytes>,
     /// The new start of the log, and its file `log-start`.
     start: Option<(Offset, Bytes)>,
@@ -173,6 +176,7 @@ impl<D: Disk> Log<D> {
             gaps_copy: (self.housekeeping.take_new_gap() || !swaps.is_empty())
                 .then(|| log_start::encode(start.offset(), gaps_to)),
             snapshots,
+            has_closed_segments: !self.segments.closed().is_empty(),
             state: (is_state_changed && seals == 0).then(|| self.state_at(durable).encode().into()),
             start: (start.wanted() > start.offset())
                 .then(|| (start.wanted(), log_start::encode(start.wanted(), gaps_to))),
@@ -196,14 +200,15 @@ impl<D: Disk> Log<D> {
             self.segments.placed(swap.row.base);
         }
         (self.housekeeping).finish_upkeep(completed.swaps, completed.removals);
-        if let Some(start) = completed.start {
-            self.move_start(start);
-        }
         let active = NextOffset(self.segments.active().base());
         let obsolete = self.snapshots.written(completed.snapshots, active);
         let obsolete = obsolete.into_iter();
         let obsolete = obsolete.map(|at| self.dir.segment_file(at.0, names::SNAPSHOT));
         self.housekeeping.remove(obsolete);
+        // This comes last, because segments wait for their snapshots.
+        if let Some(start) = completed.start {
+            self.move_start(start);
+        }
     }
 }
 
@@ -233,7 +238,6 @@ impl Upkeep {
         dir: &Directory<D>,
         completed: &mut Completed,
     ) -> Result<(), Failure> {
-        // The new state may delete the batches that the snapshots replace.
         for (path, producers) in &self.snapshots {
             let (size, producers) = (
                 producer_snapshot::estimated_bytes(producers),
@@ -244,6 +248,9 @@ impl Upkeep {
                 .await;
             let written = files::replace(dir.disk(), path, bytes).await;
             written.map_err(step("writing a snapshot"))?;
+            if self.has_closed_segments && !mutant!("OWN-b100176/b") {
+                sync_dir(dir).await?;
+            }
             completed.snapshots += 1;
         }
         if let Some(swap) = self.swaps.first()

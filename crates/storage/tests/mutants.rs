@@ -17,7 +17,10 @@ mod mutants {
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use common::{checkpoints, costs, deferred, follower, journal, late_readers, metadata_log, upkeep};
+use common::{
+    checkpoints, collisions, costs, deferred, deleted_producers, follower, journal, late_readers,
+    metadata_log, upkeep,
+};
 use mutants::{compaction, crashes, damage, failures, offsets, owners};
 
 type Check = fn();
@@ -184,13 +187,41 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     ("OWN-acae1", metadata_log::no_topic_serves_its_first_block),
     (
+        "OWN-b100176",
+        deleted_producers::crashes_while_an_emptied_segment_is_closed,
+    ),
+    (
+        "OWN-b100176/b",
+        deleted_producers::crashes_while_a_segment_is_deleted_right_after_its_snapshot,
+    ),
+    (
+        "OWN-b100176/c",
+        deleted_producers::a_damaged_segment_leaves_the_producers_of_its_sound_batches,
+    ),
+    (
         "OWN-deleted-marker",
         damage::a_deleted_transaction_does_not_stay_open,
+    ),
+    (
+        "OWN-digest",
+        collisions::a_lost_sector_is_missing_although_its_digest_fits,
+    ),
+    (
+        "OWN-digest/b",
+        collisions::a_lost_sector_is_missing_although_its_digest_fits,
     ),
     ("OWN-repaired-snapshot", upkeep::a_repaired_snapshot_stays),
     (
         "OWN-replay",
         damage::a_transaction_whose_marker_is_skipped_is_not_served,
+    ),
+    (
+        "OWN-unsynced-state",
+        upkeep::a_kill_and_a_power_loss_during_a_deletion,
+    ),
+    (
+        "OWN-unsynced-state/b",
+        upkeep::a_kill_and_a_power_loss_during_a_compaction,
     ),
     ("REP-30/b", follower::crashes_while_truncating),
     ("STO-newest-time", costs::a_search_by_time_reads_little),

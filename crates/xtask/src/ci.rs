@@ -69,6 +69,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-48/b", "sim/seeds/9801071.toml"),
     ("OWN-815412c", "sim/seeds/815412c.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
+    ("OWN-b100176", "sim/seeds/emptied-segments.toml"),
     ("OWN-deleted-marker", "sim/seeds/deleted-marker.toml"),
     ("OWN-first-start", "sim/seeds/first-start.toml"),
     ("OWN-opens-late", "sim/seeds/opens-late.toml"),

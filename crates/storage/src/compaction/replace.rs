@@ -263,6 +263,10 @@ impl<D: Disk> Log<D> {
         if listing.compacted.is_empty() {
             return Ok(());
         }
+        if !mutant!("OWN-unsynced-state/b") {
+            // After a kill, `log-state` may not be durable yet. The old one needs the old segments.
+            self.dir.sync().await?;
+        }
         let rows = state.map_or(&[][..], |state| &state.segments);
         for name in &listing.compacted {
             let row = rows.iter().find(|row| names::of_compacted(row) == *name);

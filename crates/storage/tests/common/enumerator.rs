@@ -1,10 +1,13 @@
 //! Tries every crash point of a recorded run, with every disk that a crash there can leave.
 
 use env::Disk;
+use records::BatchHeader;
 use storage::LogConfig;
-use types::{NextOffset, Offset};
+use types::{NextOffset, Offset, ProducerEpoch, ProducerId, Sequence};
 
-use super::{Crash, Log, MemDisk, append, batch, create, flush, now, open, read_all, storage};
+use super::{
+    Crash, Log, MemDisk, append, batch, batch_builder, create, flush, now, open, read_all, storage,
+};
 
 /// What a workload has done.
 #[derive(Default)]
@@ -43,9 +46,12 @@ impl Run {
         }
     }
 
+    /// Each batch has its own producer, so no later batch hides that recovery has missed it.
     pub fn append(&mut self, records: usize, size: usize, epoch: i32) {
         self.seed += 1;
-        let bytes = batch(self.seed, records, size, 100);
+        let bytes = batch_builder(self.seed, records, size, 100)
+            .producer(ProducerId(self.seed as i64), ProducerEpoch(0), Sequence(0))
+            .build();
         self.story
             .appended
             .push(append(&mut self.log, &bytes, epoch));
@@ -205,10 +211,13 @@ pub fn judge(disk: &MemDisk, config: &LogConfig, story: &Story, ops: usize) -> R
         ));
     }
     for entry in log.epochs().entries() {
-        if !entry.start.is_before(log.log_end_offset()) {
+        // A log whose records are all deleted keeps their last epoch.
+        let is_of_deleted_records = entry.start == start && start > Offset(0);
+        if !entry.start.is_before(log.log_end_offset()) && !is_of_deleted_records {
             return Err(format!("epoch {:?} begins beyond the end", entry));
         }
     }
+    judge_producers(&log, story)?;
     // A second recovery must find the same, and one more batch can be appended.
     let end = log.log_end_offset();
     let (mut again, second) =
@@ -216,10 +225,27 @@ pub fn judge(disk: &MemDisk, config: &LogConfig, story: &Story, ops: usize) -> R
     if second.torn_bytes > 0 || again.log_end_offset() != end || !second.faulty.is_empty() {
         return Err(format!("a second recovery found {second:?}"));
     }
+    judge_producers(&again, story).map_err(|error| format!("second time: {error}"))?;
     append(&mut again, &batch(999, 1, 100, 100), 9);
     let outcome = flush(&mut again, true).expect("there is something to write");
     if outcome.error.is_some() || outcome.durable <= end {
         return Err(format!("cannot go on: {outcome:?}"));
+    }
+    Ok(())
+}
+
+/// The log must know the producers of exactly the batches before its end, also of deleted ones.
+fn judge_producers(log: &Log<MemDisk>, story: &Story) -> Result<(), String> {
+    let batches = story.appended.iter();
+    let expected: Vec<_> = batches
+        .filter(|(_, next, _)| *next <= log.log_end_offset())
+        .map(|(_, next, stored)| (BatchHeader::parse(stored).unwrap().producer_id, *next))
+        .filter(|(id, _)| *id != ProducerId::NONE)
+        .collect();
+    let rows = log.state.producers.rows();
+    let found = Vec::from_iter(rows.map(|it| (it.producer_id, it.last_offset.next())));
+    if found != expected {
+        return Err(format!("the producers are {found:?}, not {expected:?}"));
     }
     Ok(())
 }

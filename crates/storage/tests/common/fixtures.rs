@@ -36,6 +36,11 @@ pub fn config() -> LogConfig {
 
 /// A batch with `count` different records of about `size` bytes.
 pub fn batch(seed: u64, count: usize, size: usize, timestamp: i64) -> Bytes {
+    batch_builder(seed, count, size, timestamp).build()
+}
+
+/// The records of [`batch`].
+pub fn batch_builder(seed: u64, count: usize, size: usize, timestamp: i64) -> BatchBuilder {
     let mut builder = BatchBuilder::new(Codec::None);
     for i in 0..count {
         let mut x = seed
@@ -51,7 +56,7 @@ pub fn batch(seed: u64, count: usize, size: usize, timestamp: i64) -> Bytes {
             .collect();
         builder.append(TimestampMs(timestamp + i as i64), None, Some(&value), &[]);
     }
-    builder.build()
+    builder
 }
 
 /// Appends a batch and returns it as stored.

@@ -8,9 +8,11 @@ mod fixtures;
 mod log;
 
 pub mod checkpoints;
+pub mod collisions;
 pub mod compaction;
 pub mod costs;
 pub mod deferred;
+pub mod deleted_producers;
 pub mod enumerator;
 pub mod follower;
 pub mod journal;

@@ -3,12 +3,14 @@
 use std::io::ErrorKind;
 
 use futures_util::future::BoxFuture;
+use records::Codec;
 use storage::upkeep::UpkeepDone;
 use types::Offset;
 
+use super::compaction::{Alone, Model, SETTINGS};
 use super::enumerator::{Story, each_crash, empty, judge};
 use super::journal::{Node, assert_complete, settings};
-use super::{Fail, Log, MemDisk, TOO_MANY_FILES, append, batch, flush, now, open, storage};
+use super::{Fail, Log, MemDisk, TOO_MANY_FILES, append, batch, config, flush, now, open, storage};
 
 /// A log with a closed segment of two batches. The next two are in the active one, and the last is
 /// durable only in the journal.
@@ -135,4 +137,54 @@ pub fn a_repaired_snapshot_stays() {
     disk.damage(&path, |bytes| bytes[3] ^= 1);
     flush(&mut open(&disk, &settings()).unwrap().0, true);
     assert_eq!(disk.read(&path), Some(intact));
+}
+
+pub fn a_kill_and_a_power_loss_during_a_deletion() {
+    kill_then_lose_power(|model| {
+        let end = model.log.log_end_offset().position();
+        assert!(model.log.delete_records_before(end));
+    });
+}
+
+pub fn a_kill_and_a_power_loss_during_a_compaction() {
+    kill_then_lose_power(|model| {
+        let mut pass = model.start(1 << 20).unwrap();
+        let replacement = now(pass.next(&Alone)).unwrap().unwrap();
+        assert!(model.log.replace_segments(replacement));
+    });
+}
+
+/// The process ends after it has renamed `log-state`, and before it syncs the directory. The power
+/// fails during the recovery, and the old file can return.
+fn kill_then_lose_power(change: impl Fn(&mut Model)) {
+    let state = super::dir().join(storage::names::STATE);
+    let killed_after = |calls: u64| {
+        let mut model = Model::new(config(), SETTINGS);
+        while model.log.segments() < 2 {
+            model.write(1, Codec::None, &[(1, Some(200)), (2, Some(200))]);
+        }
+        flush(&mut model.log, true);
+        change(&mut model);
+        let old = model.disk.read(&state);
+        model.disk.fail(Some(Fail {
+            from: model.disk.calls() + 1 + calls,
+            count: 1_000,
+            kind: ErrorKind::Other,
+            partial: false,
+            only: None,
+        }));
+        flush(&mut model.log, true);
+        model.disk.fail(None);
+        (model.disk.read(&state) != old).then_some(model.disk)
+    };
+    let disk = (0..100).find_map(killed_after).unwrap();
+    let from = disk.op_count();
+    let end = open(&disk, &config()).unwrap().1.log_end;
+    let judge = |disk: &MemDisk, _| {
+        let (log, found) = open(disk, &config()).unwrap();
+        assert_eq!((found.log_end, found.alarms), (end, Vec::new()));
+        super::read_all(&log, found.log_start, 1 << 20).unwrap();
+        Ok(())
+    };
+    each_crash("killed", &disk, from, judge).unwrap();
 }

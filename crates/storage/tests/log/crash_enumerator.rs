@@ -6,7 +6,7 @@
 //! for a crash point, and a fixed sample if there are more. Each test states the share of crash
 //! points for which all disks are tried. The log is opened and checked: durable records are there,
 //! all returned records were appended at their offsets, no offset is missing, nothing counts as
-//! damaged, and a second recovery finds the same.
+//! damaged, all producers are known, and a second recovery finds the same.
 
 use bytes::Bytes;
 use env::OpenMode;

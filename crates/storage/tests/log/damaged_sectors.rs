@@ -159,3 +159,13 @@ fn the_metadata_log_never_loses_its_last_write_in_silence() {
 fn the_metadata_log_is_never_taken_for_that_of_a_deleted_topic() {
     common::metadata_log::a_wrong_topic_id_is_damage();
 }
+
+#[test]
+fn a_lost_sector_is_missing_although_its_digest_fits() {
+    common::collisions::a_lost_sector_is_missing_although_its_digest_fits();
+}
+
+#[test]
+fn a_sector_that_only_got_zeros_is_not_missing() {
+    common::collisions::a_sector_that_only_got_zeros_is_not_missing();
+}

@@ -13,6 +13,7 @@ mod costs;
 mod crash_enumerator;
 mod damaged_sectors;
 mod deferred;
+mod deleted_producers;
 mod disk_in_memory;
 mod faults;
 mod follower;

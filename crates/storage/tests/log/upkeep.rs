@@ -87,6 +87,16 @@ fn crashes_while_a_compacted_segment_is_placed_after_later_commits() {
 }
 
 #[test]
+fn a_kill_and_a_power_loss_during_a_deletion() {
+    upkeep::a_kill_and_a_power_loss_during_a_deletion();
+}
+
+#[test]
+fn a_kill_and_a_power_loss_during_a_compaction() {
+    upkeep::a_kill_and_a_power_loss_during_a_compaction();
+}
+
+#[test]
 fn a_repaired_snapshot_stays() {
     upkeep::a_repaired_snapshot_stays();
 }

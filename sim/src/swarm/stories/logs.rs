@@ -10,7 +10,7 @@ use super::steps::{
 };
 use crate::faults::Fault;
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
-use crate::faults::kinds::{AfterSync, FailSync, Kill, RollingRestart, StallDisk};
+use crate::faults::kinds::{AfterSync, FailSync, Kill, PowerLoss, RollingRestart, StallDisk};
 use crate::scenario::{
     Admin, Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending,
 };
@@ -81,7 +81,45 @@ pub(super) const STORIES: &[Story] = &[
         suits: has_spare_brokers,
         tell: expire_producers,
     },
+    Story {
+        name: "emptied-segments",
+        about: "all records are deleted, and crashes come in pairs",
+        nodes: 1,
+        suits: is_plain,
+        tell: crash_with_emptied_segments,
+    },
 ];
+
+/// Only the snapshots know the producers. Most appends close a segment.
+fn crash_with_emptied_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    only_load(scenario);
+    write_one_partition(scenario, 5_000, 0);
+    scenario.cluster.segment_bytes_max = rng.between(500, 1_500) as u32;
+    let producer = Producer {
+        sending: Sending::Insistent,
+        ..steady_producer(100, 600, 600)
+    };
+    scenario.producers = vec![producer; 2];
+    operate(scenario, &[Operation::DeleteRecords], rng.between(20, 80));
+    for at_ms in (500..4_500).step_by(800) {
+        // The first comes while a segment is closed or deleted, and the second right after recovery.
+        let first = match rng.coin() {
+            true => (Cue::Sync(FileKind::Claims), 0),
+            false => (Cue::Rename, rng.below(4) as u32),
+        };
+        for (cue, skip) in [first, (Cue::Election, rng.below(2) as u32)] {
+            let crash = match rng.coin() {
+                true => Kill { down_ms: 1 }.into(),
+                false => PowerLoss { down_ms: 1 }.into(),
+            };
+            let crash = Ambush {
+                skip,
+                ..ambush(cue, Victim::Actor, crash)
+            };
+            plan(scenario, at_ms, node(1), Fault::Ambush(crash));
+        }
+    }
+}
 
 fn expire_producers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // A retry that came later would be written twice.

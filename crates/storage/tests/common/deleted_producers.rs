@@ -1,0 +1,83 @@
+//! Checks that no crash loses the producers of deleted batches. `deleted_producers.rs` runs them as
+//! they are, and `mutants.rs` with planted bugs.
+
+use env::{Disk, Wall};
+use storage::LogConfig;
+use types::{NextOffset, Offset};
+
+use super::enumerator::{Run, enumerate};
+use super::{config, dir, now, open, storage};
+
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
+
+fn one_batch() -> Run {
+    let mut run = Run::new(LogConfig {
+        segment_bytes: 4096,
+        ..config()
+    });
+    run.append(1, 100, 0);
+    run.flush(true);
+    run.from = run.disk.op_count();
+    run
+}
+
+fn roll(run: &mut Run) {
+    let state = run.log.state.clone();
+    run.log.roll(&state, Wall(0));
+}
+
+/// The judge recovers each disk twice. Seed `0xb100176` lost its producer in the second recovery.
+pub fn crashes_while_an_emptied_segment_is_closed() {
+    let mut run = one_batch();
+    run.delete_before(1);
+    roll(&mut run);
+    run.flush(true);
+    enumerate("emptied", run).unwrap();
+}
+
+/// A job that closes a segment replaces `log-state` before it writes any snapshot.
+pub fn crashes_while_a_snapshot_waits() {
+    let mut run = one_batch();
+    run.delete_before(1);
+    roll(&mut run);
+    run.flush(true);
+    // A crash came before the snapshot.
+    now((run.disk).remove_file(&dir().join("00000000000000000001.snapshot"))).unwrap();
+    run.kill();
+    run.from = run.disk.op_count();
+    run.log.apply_retention(Wall(0), NextOffset(1));
+    run.append(1, 100, 0);
+    roll(&mut run);
+    run.flush(true);
+    run.log.apply_retention(Wall(0), NextOffset(2));
+    run.flush(true);
+    assert_eq!(run.disk.read(&dir().join(FIRST_SEGMENT)), None);
+    enumerate("waiting", run).unwrap();
+}
+
+/// A power loss can keep the later of two new names, and lose the earlier one.
+pub fn crashes_while_a_segment_is_deleted_right_after_its_snapshot() {
+    let mut run = one_batch();
+    roll(&mut run);
+    run.flush(true);
+    run.delete_before(1);
+    enumerate("deleted at once", run).unwrap();
+}
+
+/// Recovery closes a damaged segment, and an operator deletes its records.
+pub fn a_damaged_segment_leaves_the_producers_of_its_sound_batches() {
+    let mut run = one_batch();
+    for _ in 0..2 {
+        run.append(1, 600, 0);
+        run.flush(true);
+    }
+    let path = dir().join(FIRST_SEGMENT);
+    run.disk.damage(&path, |bytes| bytes[100] ^= 1);
+    run.kill();
+    let known = Vec::from_iter(run.log.state.producers.rows());
+    assert_eq!(known.last().unwrap().last_offset, Offset(2));
+    run.delete_before(3);
+    assert_eq!(run.disk.read(&path), None);
+    let (_, found) = open(&run.disk, &run.config).unwrap();
+    assert_eq!(Vec::from_iter(found.state.producers.rows()), known);
+}
