@@ -38,7 +38,7 @@ const ALONE: &str = "each_planted_bug_shows";
 
 /// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
 const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,\
-    GRP-02,JRN-floor,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,\
+    GRP-02,JRN-floor,OTT-i,OWN-b100176/b,OWN-moving-start/b,REP-01,REP-06,REP-15,\
     REP-ahead/b,REP-ahead/g,SEC-f,\
     SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max";
 
@@ -70,6 +70,9 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-815412c", "sim/seeds/815412c.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
     ("OWN-b100176", "sim/seeds/emptied-segments.toml"),
+    ("OWN-b100176/c", "sim/seeds/damaged-then-deleted.toml"),
+    ("OWN-unsynced-state", "sim/seeds/killed-deletion.toml"),
+    ("OWN-unsynced-state/b", "sim/seeds/killed-compaction.toml"),
     ("OWN-deleted-marker", "sim/seeds/deleted-marker.toml"),
     ("OWN-first-start", "sim/seeds/first-start.toml"),
     ("OWN-opens-late", "sim/seeds/opens-late.toml"),

@@ -2,6 +2,7 @@
 //! and tells waiting faults when their moment has come.
 
 mod decisions;
+mod deletions;
 mod fetch_loops;
 mod fetches_ahead;
 pub(crate) mod frames;
@@ -82,6 +83,9 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
     world.tap(watcher.roles.len(), move |world, tapped| match tapped {
         Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
         Tapped::Renamed(node, path) => watcher.renamed(world, node, &path),
+        Tapped::Removed(node, path) => {
+            deletions::judge_segment(world, &watcher.site.history, node, &path)
+        }
         Tapped::Syncing(node, file) => watcher.syncing(world, node, file),
         Tapped::Reported(event) => watcher.reported(world, &event),
     });
@@ -232,6 +236,8 @@ impl Watcher {
                 inner.catalog.judge_snapshot(end, &voters, &mut inner.judge);
             }
         }
+        deletions::judge_segment(world, &self.site.history, node, path);
+        deletions::judge_state(world, &self.site.history, node, path);
         if self.has_sound_files(node) {
             (self.recovery).renamed(world, &self.site.history, node, path);
         } else if self.roles.len() == 1 {

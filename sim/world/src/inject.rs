@@ -343,6 +343,15 @@ impl World {
         )
     }
 
+    /// The durable content of the file that had this name at the last sync of its directory.
+    #[must_use]
+    pub fn bytes_of_durable_name(&self, node: NodeId, path: &Path) -> Option<Bytes> {
+        let mut core = self.core();
+        let tree = &core.disk_of(node.0).tree;
+        let content = &tree.file(tree.lookup_durable(path)?)?.durable;
+        Some(content.read(0, usize::try_from(content.len()).ok()?))
+    }
+
     /// The content of a file as processes see it. Returns `None` if the file does not exist.
     #[must_use]
     pub fn visible_bytes(&self, node: NodeId, path: &Path) -> Option<Bytes> {

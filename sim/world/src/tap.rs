@@ -38,6 +38,8 @@ pub enum Tapped {
     Sent(Route, Bytes),
     /// It has given a file or a directory this name.
     Renamed(NodeId, PathBuf),
+    /// It has deleted this file.
+    Removed(NodeId, PathBuf),
     /// It has begun to sync a file. Nothing of that is durable yet.
     Syncing(NodeId, FileId),
     /// It has reported an event, and the observers have accepted it.

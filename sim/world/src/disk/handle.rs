@@ -120,11 +120,12 @@ impl Core {
         }
         let ok = result.is_ok();
         self.trace(node, Event::DiskDone { op, ok, digest });
-        if let Request::Rename { to, .. } = request
-            && ok
-            && node < self.tapped_nodes
-        {
-            self.tapped.push(Tapped::Renamed(NodeId(node), to.clone()));
+        if ok && node < self.tapped_nodes {
+            self.tapped.extend(match request {
+                Request::Rename { to, .. } => Some(Tapped::Renamed(NodeId(node), to.clone())),
+                Request::RemoveFile { path } => Some(Tapped::Removed(NodeId(node), path.clone())),
+                _ => None,
+            });
         }
         result
     }

@@ -294,6 +294,12 @@ impl Tree {
         Ok(ino)
     }
 
+    /// Finds the directory as processes see it, and the last part of `path` among its durable names.
+    pub(crate) fn lookup_durable(&self, path: &Path) -> Option<Ino> {
+        let (dir, name) = self.parent(path).ok()?;
+        self.dir(dir).ok()?.durable.get(name).copied()
+    }
+
     /// Renames a file or directory. Returns the one that was replaced.
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<Option<Ino>> {
         let (from_dir, from_name) = self.parent(from)?;
