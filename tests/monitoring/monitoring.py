@@ -12,6 +12,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent / "clients"), str(HERE.parent / "security")]
+import metrics_page  # noqa: E402
 from prometheus import SHIPPED, Prometheus, expressions, get  # noqa: E402
 from run import Missing  # noqa: E402
 from sandbox import Site, until  # noqa: E402
@@ -192,6 +193,10 @@ class Story:
         self.shows("sum(kafka_controller_controllerstats_uncleanleaderelections_total)", 1)
 
 
+def the_page_of_metrics_is_current():
+    assert metrics_page.PAGE.read_text() == metrics_page.page(), "run tests/monitoring/metrics_page.py"
+
+
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("boards", nargs="*", type=Path, help="further Grafana boards, such as Strimzi's")
 options = parser.parse_args()
@@ -210,6 +215,7 @@ try:
             story.rules_replace_the_kubelet,
             story.alerts_are_quiet,
             story.alerts_follow_failures,
+            the_page_of_metrics_is_current,
         ):
             name = step.__name__.replace("_", " ")
             results.ok(name, step())

@@ -11,7 +11,7 @@ from run import conda_program
 from sandbox import LIMIT
 from support.broker import ROOT, binary
 
-[SECRETS] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/operating/install.md").read_text(), re.S)
+[SECRETS] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/install.md").read_text(), re.S)
 PORTS = ["9092", "9093", "9404"]
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs what `cargo xtask dist` makes. docs/operating/install.md says what this shows."""
+"""Runs what `cargo xtask dist` makes, without root, a container engine or systemd."""
 
 import hashlib
 import json
@@ -87,14 +87,14 @@ def pages(usr):
     """The pages that the program and the alerts name are there, and all links lead to packed files."""
     doc = usr / "share/doc/ottla"
     for file in "bin/ottla", "share/ottla/monitoring/alerts.yaml":
-        named = set(re.findall(rb"docs/operating/[\w-]+\.md", (usr / file).read_bytes()))
+        named = set(re.findall(rb"docs/(?:operating|using|reference)/[\w-]+\.md", (usr / file).read_bytes()))
         missing = [name for name in named if not (doc / name.decode()).exists()]
         assert named and not missing, f"{file} names {missing or 'no page'}"
     for page in doc.rglob("*.md"):
         for link in re.findall(r"\]\((?!\w+://)([^)#]+)", page.read_text()):
             assert (page.parent / link).exists(), f"{page}: ({link}) leads nowhere"
-    assert "](../../crates/server/dist/compose/one-node/compose.yaml)" in (doc / "docs/operating/install.md").read_text()
-    assert "(`sim/launchers/ottla_cluster.py` in the sources)" in (doc / "docs/operating/testing.md").read_text()
+    assert "](../crates/server/dist/compose/one-node/compose.yaml)" in (doc / "docs/install.md").read_text()
+    assert "(`sim/launchers/ottla_cluster.py` in the sources)" in (doc / "docs/using/testing.md").read_text()
 
 
 def serve(site, command, env, folder="."):

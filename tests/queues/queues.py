@@ -238,7 +238,7 @@ def hundred(queue):
 
 
 def example(queue):
-    page = (ROOT / "docs" / "operating" / "queues.md").read_text().split("## A task queue in Python")[1].split("\n## ")[0]
+    page = (ROOT / "docs" / "using" / "queues.md").read_text().split("## A task queue in Python")[1].split("\n## ")[0]
     script = queue.cluster.nodes[1].folder / "mail.py"
     script.write_text(re.search(r"```python\n(.*?)```", page, re.S)[1])
     for line in re.findall(r"^ottla (?:topic|config) .*", page.replace("\\\n", ""), re.M):

@@ -22,7 +22,7 @@ from run import CLIENTS, Member, Missing, java  # noqa: E402
 from provider import key_set, token  # noqa: E402
 from sandbox import GUIDE, Site, until  # noqa: E402
 from siege import SECRET, ask, besiege, request, sized, trusting  # noqa: E402
-from support.broker import Results  # noqa: E402
+from support.broker import ROOT, Results  # noqa: E402
 from support.wire import Connection  # noqa: E402
 
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -335,6 +335,32 @@ def settings(site):
     assert "docs/operating/security.md" in site.run("ottla cluster health -b localhost:9091", "open to the network")
 
 
+def production(site):
+    """The manual's server.properties passes the lint, and three nodes with that file form a cluster."""
+    site.run(f"{GUIDE[0]} openssl rand -hex 16 > admin.password")
+    example = (ROOT / "docs/operating/server.properties").read_text()
+    for n in 1, 2, 3:
+        text = re.sub(r"(\d)@node-\d.example.com:9093", r"\1@localhost:VOTER\1", example)
+        for old, new in {
+            "node.id=1": f"node.id={n}",
+            "node-1.example.com": "localhost",
+            ":9093": f":VOTER{n}",
+            ":9092": f":909{n + 3}",
+            ":VOTER": ":909",
+            "0.0.0.0:9404": f"127.0.0.1:909{n + 6}",
+            "/etc/ottla/node": f"node-{n}",
+            "/etc/ottla/": "",
+            "/var/lib/ottla/data": f"data-{n}",
+        }.items():
+            text = text.replace(old, new)
+        site.write(f"node-{n}.properties", text)
+        site.run(f"ottla config lint --config node-{n}.properties", "the configuration is valid")
+        site.write(f"node-{n}.properties", text.replace("://:", "://localhost:"))
+        site.run(f"ottla format --config node-{n}.properties --cluster-id trio --user admin --password-file admin.password")
+    site.serve(1, 2, 3)
+    site.eventually(GUIDE[3].replace("localhost:9091", "localhost:9094"))
+
+
 def controller(site):
     """A broker tells about a controller that is open to the network, also if that is the only voter."""
     host = socket.gethostname()
@@ -376,7 +402,7 @@ def limits(site):
     assert float(waited[1]) > 0
 
 
-PARTS = {part.__name__: part for part in (settings, controller, limits, certificates, tokens, siege, guide)}
+PARTS = {part.__name__: part for part in (settings, production, controller, limits, certificates, tokens, siege, guide)}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("parts", nargs="*", default=PARTS, help=", ".join(PARTS))
 parser.add_argument("--seconds", type=int, default=3, help="how long the siege lasts")

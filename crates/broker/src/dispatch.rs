@@ -393,7 +393,7 @@ mod tests {
 
     #[test]
     fn the_docs_list_the_rights_of_each_api() {
-        let mut table = "| API | Rights |\n|---|---|\n".to_owned();
+        let mut table = "| API | Permissions |\n|---|---|\n".to_owned();
         for served in SERVED {
             let needs: Vec<_> = served
                 .needs
@@ -402,7 +402,7 @@ mod tests {
                 .collect();
             table += &format!("| {} | {} |\n", served.key.name(), needs.join(", "));
         }
-        let page = include_str!("../../../docs/operating/security.md");
+        let page = include_str!("../../../docs/reference/permissions.md");
         assert!(page.ends_with(&table), "the page must end with:\n{table}");
     }
 

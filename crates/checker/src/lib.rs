@@ -2,7 +2,7 @@
 //!
 //! The definitions follow Jepsen's Kafka workload. We add checks of atomicity, exactly-once copies,
 //! committed offsets and group members. The crate shares no logic with the broker or the client, so
-//! a bug in them cannot hide itself here. `docs/operating/histories.md` describes the format.
+//! a bug in them cannot hide itself here. `docs/using/histories.md` describes the format.
 //!
 //! ```
 //! use ottla_checker::{History, Kind, check};

@@ -89,7 +89,7 @@ fn each_planted_anomaly_is_found() {
 
 #[test]
 fn each_kind_is_planted_and_documented() {
-    let page = include_str!("../../../docs/operating/histories.md");
+    let page = include_str!("../../../docs/using/histories.md");
     for kind in Kind::ALL {
         let mut planted = PLANTED.iter().flat_map(|(names, _)| names.split(' '));
         assert!(planted.any(|name| name == kind.name()), "{kind:?}");

@@ -2,7 +2,7 @@
 
 use ottla_metadata::configs::{self, Scope, page};
 
-const PAGE: &str = include_str!("../../../docs/operating/settings.md");
+const PAGE: &str = include_str!("../../../docs/reference/settings.md");
 
 #[test]
 fn the_page_of_settings_is_up_to_date() {

@@ -1,4 +1,4 @@
-//! Runs every example of every help text, of README.md and of docs/operating, with bash at a terminal.
+//! Runs every example of every help text, of README.md and of the manual, with bash at a terminal.
 //!
 //! A new example is tested as soon as it is written. What an example needs beyond the cluster stands in [`NEEDS`].
 
@@ -296,10 +296,12 @@ fn every_example_works() {
         .flat_map(|leaf| examples_of_help(leaf))
         .collect();
     assert!(examples.len() > 90, "{} examples", examples.len());
-    let operating = repository().join("docs/operating");
-    let pages = std::fs::read_dir(operating).unwrap();
-    let pages = pages.map(|page| page.unwrap().path());
-    for page in pages.chain([repository().join("README.md")]) {
+    let pages = ["docs/using", "docs/operating", "docs/reference"]
+        .into_iter()
+        .flat_map(|folder| std::fs::read_dir(repository().join(folder)).unwrap())
+        .map(|page| page.unwrap().path());
+    let others = ["README.md", "docs/install.md"].map(|page| repository().join(page));
+    for page in pages.chain(others) {
         examples.extend(examples_of_document(&page));
     }
     let examples = Mutex::new(examples.into_iter());

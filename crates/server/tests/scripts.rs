@@ -45,7 +45,7 @@ fn links_replace_only_links() {
 fn the_docs_name_each_script_and_what_it_refuses() {
     let (dir, docs) = (
         with_links(),
-        include_str!("../../../docs/operating/kafka-scripts.md"),
+        include_str!("../../../docs/reference/kafka-scripts.md"),
     );
     let names = sh(&dir, "ls *.sh | grep -v server-start").expect(0);
     assert!(names.lines().count() > 20);

@@ -623,7 +623,7 @@ fn an_empty_outcome_is_an_empty_list() {
     }
 }
 
-/// As README.md shows it.
+/// As docs/quick-start.md shows it.
 #[test]
 fn a_killed_leader_loses_nothing_and_comes_back() {
     let nodes = Node::start_three();

@@ -1,5 +1,5 @@
 //! Builds a static program and packs it: an archive, a Debian package, a container image and the
-//! Helm chart. See docs/operating/install.md.
+//! Helm chart. See docs/install.md.
 
 mod architecture;
 mod debian;

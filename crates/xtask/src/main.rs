@@ -40,7 +40,7 @@ usage: cargo xtask COMMAND
   codegen [--check]     crates/protocol/src/generated from crates/protocol/schemas
   conformance ...       record Kafka's answers, compare others with them (tests/conformance/README.md)
   licences              what we build on is allowed by deny.toml
-  settings [--check]    docs/operating/settings.md from the table of settings
+  settings [--check]    docs/reference/settings.md from the table of settings
   layers                which crate may depend on which, and what its code may not say (docs/ARCHITECTURE.md)
   tidy                  paths and links in docs, file sizes, module docs, left-overs";
 

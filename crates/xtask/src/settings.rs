@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
-const PAGE: &str = "docs/operating/settings.md";
+const PAGE: &str = "docs/reference/settings.md";
 
 /// Writes the page. With `only_check`, only checks that it is up to date.
 pub(crate) fn run(root: &Path, only_check: bool) -> Result<()> {

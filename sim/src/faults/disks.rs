@@ -1,7 +1,7 @@
 //! Faults that put another disk into a single node's machine: of another node, of another cluster, of
 //! an unknown owner, or an empty one.
 //!
-//! The checks follow `docs/operating/durability.md`. The broker must not start on a directory of
+//! The checks follow `docs/operating/disks.md`. The broker must not start on a directory of
 //! another node or cluster, or on one with logs and no `meta.properties`. It formats an empty
 //! directory as a new node of a new cluster, with new ids.
 

@@ -1,6 +1,6 @@
 //! How an API states the rights that it needs.
 //!
-//! `dispatch` accepts no request type without this. The table in `docs/operating/security.md` is made
+//! `dispatch` accepts no request type without this. The table in `docs/reference/permissions.md` is made
 //! from it, and in tests a handler panics if it checks a right that it has not stated.
 
 use protocol::Request;

@@ -1,4 +1,4 @@
-//! Writes `docs/operating/settings.md`.
+//! Writes `docs/reference/settings.md`.
 
 use std::fmt::Write as _;
 

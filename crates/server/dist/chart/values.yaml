@@ -6,7 +6,7 @@ imagePullSecrets: []
 clusterId: ""
 
 # The Secret with ca.pem, node.pem, node.password, admin.password and admin.properties. Default: the name of the release.
-# docs/operating/install.md shows how to make it.
+# docs/install.md shows how to make it.
 secret: ""
 
 # More settings, such as `num.partitions: 6`. They go into a ConfigMap, so put no secrets here.

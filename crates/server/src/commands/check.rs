@@ -21,7 +21,7 @@ Examples:
   ottla check history.jsonl --output json | jq .anomalies
   cat history.jsonl | ottla check -
 
-docs/operating/histories.md describes the format. The exit code is 1 if a promise was broken.")]
+docs/using/histories.md describes the format. The exit code is 1 if a promise was broken.")]
 pub(crate) struct Check {
     /// File with one event per line, in JSON. `-` is stdin.
     history: PathBuf,
@@ -107,7 +107,7 @@ fn read(path: &Path) -> Result<History> {
 
 fn malformed(error: Malformed) -> Failure {
     Failure::usage(format!("the history cannot be checked: {error}"))
-        .next("docs/operating/histories.md describes the format")
+        .next("docs/using/histories.md describes the format")
 }
 
 fn text(verdict: &Verdict) -> String {

@@ -1,7 +1,7 @@
 //! Kafka's scripts. Called by the name of one of them, the program takes its options and prints its output.
 //!
 //! The texts on stdout and the exit codes are those of Kafka 4.3; `tests/scripts` compares them. Messages on stderr are our
-//! own. docs/operating/kafka-scripts.md lists the differences.
+//! own. docs/reference/kafka-scripts.md lists the differences.
 //!
 //! Each script has a file or folder. They share `client` (connections and settings), `java` (how Java prints things),
 //! `plan` (JSON files) and `reading` (a consumer).

@@ -22,11 +22,16 @@ pub(super) fn install(stage: &Stage, root: &Path) -> Result<()> {
         } else if file.ends_with(".md") {
             let page = fs::read_to_string(from)?;
             stage.write(&to, &without_source_links(&file, &page, &mut files)?)?;
-        } else if file.ends_with(".png") || file.ends_with(".svg") || file.starts_with(EXAMPLES) {
+        } else if is_attachment(&file) || file.starts_with(EXAMPLES) {
             stage.copy(&from, &to)?;
         }
     }
     Ok(())
+}
+
+fn is_attachment(file: &str) -> bool {
+    let ends = [".png", ".svg", ".properties"];
+    ends.iter().any(|end| file.ends_with(end))
 }
 
 /// Replaces each link to a file that is not packed with its path. Adds linked examples to `files`.
