@@ -8,7 +8,6 @@ pub(crate) mod cluster;
 pub(crate) mod environment;
 pub(crate) mod machine;
 pub(crate) mod node;
-pub(crate) mod properties;
 pub(crate) mod security;
 pub(crate) mod toml_file;
 
@@ -20,6 +19,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use metadata::configs::validate::{self, Problem, base_name};
 use metadata::configs::{self, Scope};
+use text::properties::{self, Entry};
 
 use crate::cli::key_value;
 use crate::exit::{self, Failure};
@@ -292,31 +292,22 @@ pub(crate) fn is_stray(key: &str, value: &str) -> bool {
         && !node::OWN_KEYS.contains(&key)
 }
 
-/// A setting in a file.
-#[derive(Debug)]
-pub(crate) struct Entry {
-    line: usize,
-    key: String,
-    value: String,
-}
-
 pub(crate) fn read_file(path: &Path) -> Result<Vec<(String, String)>> {
     let entries = read_entries(path)?.into_iter();
     Ok(entries.map(|it| (it.key, it.value)).collect())
 }
 
 fn read_entries(path: &Path) -> Result<Vec<Entry>> {
-    let text = std::fs::read_to_string(path)
+    let bytes = std::fs::read(path)
         .with_context(|| format!("cannot read the configuration file {}", path.display()))?;
     let is_toml = path
         .extension()
         .is_some_and(|extension| extension == "toml");
-    let parsed = if is_toml {
-        toml_file::parse(&text)
-    } else {
-        properties::parse(&text)
+    let parse = || match is_toml {
+        true => toml_file::parse(&text::decode(&bytes)?),
+        false => Ok(properties::parse(&text::decode_properties(&bytes)?)?),
     };
-    parsed.with_context(|| format!("the configuration file {}", path.display()))
+    parse().with_context(|| format!("the configuration file {}", path.display()))
 }
 
 #[cfg(test)]

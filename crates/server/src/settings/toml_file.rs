@@ -1,9 +1,8 @@
 //! Kafka's keys in TOML, as tables or dotted keys: `[log] dirs = ["a", "b"]` is `log.dirs=a,b`.
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use text::properties::Entry;
 use toml::de::{DeTable, DeValue};
-
-use super::Entry;
 
 /// Parses keys and values.
 ///

@@ -1,14 +1,23 @@
 //! Java's `.properties` format, which Kafka's configuration files have.
 
-use anyhow::{Context as _, Result, bail};
+use crate::Error;
 
-use super::Entry;
+/// A setting in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The line in which it starts; the first is 1.
+    pub line: usize,
+    /// The key, without escapes.
+    pub key: String,
+    /// The value, without escapes. Spaces at its end are a part of it.
+    pub value: String,
+}
 
-/// Parses keys and values in the order of the file. A key may appear several times.
+/// Parses the result of [`crate::decode_properties`], in the order of the file. A key may appear several times.
 ///
 /// # Errors
 /// A `\u` escape without four hexadecimal digits.
-pub(crate) fn parse(text: &str) -> Result<Vec<Entry>> {
+pub fn parse(text: &str) -> Result<Vec<Entry>, Error> {
     let mut out = Vec::new();
     let mut lines = (1..).zip(text.lines());
     while let Some((number, line)) = lines.next() {
@@ -26,7 +35,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Entry>> {
             }
         }
         let (key, value) = split(&logical);
-        let plain = |text| unescape(text).with_context(|| format!("line {number}"));
+        let plain = |text| unescape(text).ok_or(Error::Escape(number));
         out.push(Entry {
             line: number,
             key: plain(key)?,
@@ -58,7 +67,9 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], rest.trim_start_matches(BLANK))
 }
 
-fn unescape(text: &str) -> Result<String> {
+/// Resolves the escapes in a key or value. `None` if `\u` lacks four hexadecimal digits.
+#[must_use]
+pub fn unescape(text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     let mut units: Vec<u16> = Vec::new();
     let mut chars = text.chars();
@@ -71,11 +82,11 @@ fn unescape(text: &str) -> Result<String> {
                 Some('r') => Some('\r'),
                 Some('f') => Some('\u{c}'),
                 Some('u') => {
-                    let digits: String = chars.by_ref().take(4).collect();
-                    match u16::from_str_radix(&digits, 16) {
-                        Ok(unit) if digits.len() == 4 => units.push(unit),
-                        _ => bail!("`\\u{digits}` is invalid: \\u needs four hexadecimal digits"),
+                    let mut unit = 0;
+                    for _ in 0..4 {
+                        unit = unit * 16 + chars.next()?.to_digit(16)? as u16;
                     }
+                    units.push(unit);
                     None
                 }
                 other => other,
@@ -87,7 +98,7 @@ fn unescape(text: &str) -> Result<String> {
         }
     }
     out.push_str(&String::from_utf16_lossy(&units));
-    Ok(out)
+    Some(out)
 }
 
 #[cfg(test)]
@@ -123,7 +134,8 @@ mod tests {
 
     #[test]
     fn a_bad_escape_is_an_error() {
-        assert!(parse("a=\\u12").is_err());
-        assert!(parse("a=\\uzzzz").is_err());
+        for text in ["\na=\\u12", "\na=\\uzzzz", "\na=\\u+123"] {
+            assert_eq!(parse(text), Err(Error::Escape(2)));
+        }
     }
 }
