@@ -25,7 +25,7 @@ const GLOBAL: &str = "Global options";
 
 const AFTER: &str = "\
 Exit codes: 0 success, 1 failure, 2 wrong usage, 3 some items failed, 4 not found, 5 not authorised,
-6 no answer in time, 7 needs --yes or is not possible now, 130 interrupted.
+6 no response in time, 7 needs --yes or is not possible now, 130 interrupted.
 Results go to stdout, everything else to stderr. `--output help` prints the JSON schema of a result.";
 
 /// A Kafka-compatible distributed event log.

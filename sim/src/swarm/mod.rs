@@ -51,7 +51,7 @@ pub struct Given {
     /// Plan this chain of events in every seed.
     #[arg(long, value_name = "NAME", value_parser = stories::parser(), conflicts_with_all = ["nodes", "transactions", "queues", "misdirect", "secure"])]
     pub story: Option<&'static Story>,
-    /// Run with logins, ACLs and quotas in every seed that allows it.
+    /// Run with authentication, ACLs and quotas in every seed that allows it.
     #[arg(long)]
     pub secure: bool,
 }

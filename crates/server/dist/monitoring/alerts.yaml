@@ -8,14 +8,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.instance }} does not answer."
+          summary: "Node {{ $labels.instance }} does not respond."
           description: "Start it, or read its log."
       - alert: ClusterDown
         expr: max by (job) (up) == 0 and on (job) (last_over_time(ottla_node_info[1d]) or up{job=~".*ottla.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} answers."
+          summary: "No node of {{ $labels.job }} responds."
           description: "Start the nodes, or read their logs."
       - alert: BrokerFenced
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
@@ -100,7 +100,7 @@ groups:
         expr: ottla_listener_open_without_authentication == 1
         labels: {severity: warning}
         annotations:
-          summary: "Other machines can use the listener {{ $labels.listener }} of {{ $labels.instance }} without a login."
+          summary: "Other machines can use the listener {{ $labels.listener }} of {{ $labels.instance }} without authentication."
           description: "docs/operating/security.md shows how to require one."
       - alert: CertificateExpires
         expr: ottla_tls_cert_expiry_timestamp_seconds - time() < 14 * 86400
@@ -113,7 +113,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Many logins fail on {{ $labels.instance }}."
+          summary: "Many authentications fail on {{ $labels.instance }}."
           description: "The audit log names the users and addresses."
       - alert: MetricsAreMissing
         expr: ottla_scrape_complete == 0 or ottla_consumergroups_omitted > 0

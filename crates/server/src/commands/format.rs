@@ -27,7 +27,7 @@ use crate::settings::{FORMATTED_FILE, Sources, node};
 
 /// Format a data directory: store the ids of its cluster and its node.
 ///
-/// `ottla serve` formats an empty directory itself. Use this command to choose the cluster id, or to found a cluster
+/// `ottla serve` formats an empty directory itself. Use this command to choose the cluster id, or to bootstrap a cluster
 /// of several nodes: run it on each with the same --cluster-id and --voters. It never changes a directory that is
 /// already formatted.
 #[derive(Debug, Default, Args)]
@@ -52,7 +52,7 @@ pub(crate) struct Format {
     /// The first voters of a new cluster [default: controller.quorum.voters of the configuration].
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     pub voters: Option<String>,
-    /// This node founds the cluster as its only voter, although controller.quorum.bootstrap.servers is set.
+    /// This node bootstraps the cluster as its only voter, although controller.quorum.bootstrap.servers is set.
     #[arg(short, long, conflicts_with = "voters")]
     pub standalone: bool,
     /// The first SCRAM user of a new cluster. Give all first voters the same user and password.
@@ -186,7 +186,7 @@ pub(crate) fn format(args: &Format) -> Result<Formatted> {
     Ok(formatted)
 }
 
-/// Stores the voters before the ids: a directory with ids and without voters would found a cluster of one.
+/// Stores the voters before the ids: a directory with ids and without voters would bootstrap a cluster of one.
 fn store_voters(args: &Format, config: &BrokerConfig) -> Result<()> {
     let cluster = &config.cluster;
     let has_others = cluster.voters.keys().any(|id| *id != config.node_id)

@@ -17,7 +17,7 @@ use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows, tell};
 
-/// Create, list and delete the users that log in with SCRAM.
+/// Create, list and delete the users that authenticate with SCRAM.
 #[derive(Debug, Args)]
 pub(crate) struct UserArgs {
     #[command(flatten)]
@@ -39,7 +39,7 @@ Replaces: kafka-configs.sh --alter --entity-type users")]
     Create(Account),
     /// Change the password of a user.
     ///
-    /// Open connections go on until they have to log in again (connections.max.reauth.ms).
+    /// Open connections go on until they have to reauthenticate (connections.max.reauth.ms).
     #[command(after_help = "\
 Examples:
   ottla user passwd alice --password-file - < password.txt
@@ -57,7 +57,7 @@ Replaces: kafka-configs.sh --describe --entity-type users")]
     List,
     /// Delete a user.
     ///
-    /// Its ACLs and its delegation tokens stay. Open connections go on until they have to log in again; to stop
+    /// Its ACLs and its delegation tokens stay. Open connections go on until they have to reauthenticate; to stop
     /// them at once, delete the ACLs, too.
     #[command(after_help = "\
 Examples:

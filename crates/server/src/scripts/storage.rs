@@ -43,7 +43,7 @@ pub(super) struct Format {
     /// The id of the cluster.
     #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: ClusterId,
-    /// This node founds the cluster as its only voter.
+    /// This node bootstraps the cluster as its only voter.
     #[arg(short, long, group = "voters")]
     standalone: bool,
     /// The first voters. Ottla chooses the ids of their directories itself.

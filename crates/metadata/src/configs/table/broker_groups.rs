@@ -34,7 +34,7 @@ keys! {
     "group.coordinator.background.threads" Int "2" [AtLeast(1)] High ReadOnly
         "Threads of the group coordinator for background work." NoEffect(THREADS);
     "group.coordinator.append.linger.ms" Int "-1" [AtLeast(-1)] Medium ReadOnly
-        "How long the group coordinator gathers records before it writes them." NoEffect("Ottla writes the records that have arrived during a sync together, and does not wait longer.");
+        "How long the group coordinator gathers records before it writes them." NoEffect("Ottla writes the records that have arrived during an fsync together, and does not wait longer.");
     "group.coordinator.cached.buffer.max.bytes" Int "1048588" [AtLeast(524288)] Medium ClusterWide
         "How large a buffer the group coordinator keeps for its next batch." NoEffect(LOADBUF);
     "group.coordinator.rebalance.protocols" List "classic,consumer,streams" [ListOf(&["consumer", "classic", "share", "streams"])] Medium ReadOnly

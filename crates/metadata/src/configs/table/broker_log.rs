@@ -10,13 +10,13 @@ keys! {
     "ottla.disk.reserve.bytes" Long "67108864" [AtLeast(0)] Medium ReadOnly
         "Disk space that Ottla reserves in the file disk-reserve. When the disk is full, it refuses new records and uses this space for everything else." Implemented;
     "ottla.disk.journal.bytes" Long "134217728" [Between(0, 1073741824)] Medium ReadOnly
-        "The size of the journal in each log directory, with which one sync makes the small writes of many partitions durable. A busy journal also uses up to a quarter of this in memory. 0 switches it off." Implemented;
+        "The size of the journal in each log directory, with which one fsync makes the small writes of many partitions durable. A busy journal also uses up to a quarter of this in memory. 0 switches it off." Implemented;
     "ottla.disk.journal.max.bytes" Long "1073741824" [Between(0, 17179869184)] Medium ReadOnly
         "While hundreds of partitions get records, a journal grows in steps of ottla.disk.journal.bytes up to this size, because the disk then needs fewer operations. A start after a crash reads the journal, and can need half of its size in memory, or more with tiny batches. So by default, all journals together get at most a quarter of the memory." Implemented;
     "ottla.log.cache.bytes" Long "134217728" [AtLeast(0)] Medium ReadOnly
         "Memory for the newest batches of all logs, from which followers and consumers read without the disk. One log uses at most 4 MiB of it. The default is 32 MiB for each core, up to a tenth of the memory, but at least 128 MiB. With less than 1 GiB of memory, it is an eighth of the memory." Implemented;
     "ottla.disk.threads" Int "16" [Between(1, 1024)] Medium ReadOnly
-        "How many direct writes each file system has under way. Syncs have twice as many threads, and those of the journal and the metadata have their own. Reads have as many, up to a limit of two for each core. That limit is at least four. Raise it for a disk that is slow for one operation, but does many at once. The default is two for each core, but 16 to 64." Implemented;
+        "How many direct writes each file system has under way. Calls of fsync have twice as many threads, and those of the journal and the metadata have their own. Reads have as many, up to a limit of two for each core. That limit is at least four. Raise it for a disk that is slow for one operation, but does many at once. The default is two for each core, but 16 to 64." Implemented;
     "ottla.disk.direct" Boolean "true" [Any] Medium ReadOnly
         "Whether large writes may use direct I/O, without the page cache. This is faster if the disk supports it." Implemented;
     "log.dir.failure.timeout.ms" Long "30000" [AtLeast(1)] Low ReadOnly
@@ -66,7 +66,7 @@ keys! {
     "log.flush.scheduler.interval.ms" Long "9223372036854775807" [Any] High ReadOnly
         "The value of log.flush.interval.ms if that is not set." Implemented;
     "log.flush.offset.checkpoint.interval.ms" Int "60000" [AtLeast(0)] High ReadOnly
-        "How often the broker writes down how far logs are synced." NoEffect(CHECKPOINT);
+        "How often the broker writes down how far logs are flushed." NoEffect(CHECKPOINT);
     "log.flush.start.offset.checkpoint.interval.ms" Int "60000" [AtLeast(0)] High ReadOnly
         "How often the broker writes down where logs start." NoEffect(CHECKPOINT);
     hidden "log.initial.task.delay.ms" Long "30000" [AtLeast(0)] Low ReadOnly
@@ -74,7 +74,7 @@ keys! {
     "num.recovery.threads.per.data.dir" Int "2" [AtLeast(1)] High ClusterWide
         "Threads that check logs after a crash." NoEffect(THREADS);
     "ottla.durability" String "synced" [OneOf(&["synced", "replicated"])] High ClusterWide
-        "When a record is acknowledged with acks=all, as the default of topics: synced, after all in-sync replicas have synced it to disk; replicated, after all in-sync replicas have it in memory." Implemented;
+        "When a record is acknowledged with acks=all, as the default of topics: synced, after all in-sync replicas have made it durable with an fsync; replicated, after all in-sync replicas have written it to the operating system." Implemented;
     "message.max.bytes" Int "1048588" [AtLeast(0)] High ClusterWide
         "The largest batch of records that the broker accepts, as the default of topics." Implemented;
     "compression.type" String "producer" [OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])] High ClusterWide

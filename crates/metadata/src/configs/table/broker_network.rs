@@ -28,9 +28,9 @@ keys! {
     "max.connection.creation.rate" Int "2147483647" [AtLeast(0)] Medium ReadOnly
         "How many connections a second the broker accepts." Partly("A listener that other nodes use closes further connections of clients, and does not delay them.");
     "connection.failed.authentication.delay.ms" Int "100" [AtLeast(0)] Low ReadOnly
-        "How long the broker waits before it closes a connection whose login failed." Implemented;
+        "How long the broker waits before it closes a connection whose authentication has failed." Implemented;
     "connections.max.reauth.ms" Long "0" [Any] Medium ReadOnly
-        "After how long a SASL connection has to log in again." Implemented;
+        "After how long a SASL connection has to reauthenticate." Implemented;
     "socket.listen.backlog.size" Int "50" [AtLeast(1)] Medium ReadOnly
         "How many connections may wait to be accepted." NoEffect("Ottla always asks for a long queue.");
     "socket.receive.buffer.bytes" Int "102400" [Any] High ReadOnly
@@ -48,11 +48,11 @@ keys! {
     "queued.max.requests" Int "500" [AtLeast(1)] High ReadOnly
         "How many requests may wait for a thread." NoEffect("Ottla limits the size of queued requests, not their number.");
     "queued.max.request.bytes" Long "-1" [Any] Medium ReadOnly
-        "How much memory requests and their answers may use at a time, in bytes, over all clients. Each connection may use 32 KiB more. -1 means a quarter of the memory that the process may use." Implemented;
+        "How much memory requests and their responses may use at a time, in bytes, over all clients. Each connection may use 32 KiB more. -1 means a quarter of the memory that the process may use." Implemented;
     "request.timeout.ms" Int "30000" [Any] High ReadOnly
-        "How long the broker waits for the answer of another node." NoEffect("Ottla uses controller.quorum.request.timeout.ms and replica.socket.timeout.ms.");
+        "How long the broker waits for the response of another node." NoEffect("Ottla uses controller.quorum.request.timeout.ms and replica.socket.timeout.ms.");
     "max.request.partition.size.limit" Int "2000" [AtLeast(1)] Medium ReadOnly
-        "How many partitions one DescribeTopicPartitions answer holds at most." NoEffect("A page holds 2,000 partitions at most.");
+        "How many partitions one DescribeTopicPartitions response holds at most." NoEffect("A page holds 2,000 partitions at most.");
     "num.network.threads" Int "3" [AtLeast(1)] High ClusterWide
         "Threads that read and write the network." NoEffect(THREADS);
     "num.io.threads" Int "8" [AtLeast(1)] High ClusterWide

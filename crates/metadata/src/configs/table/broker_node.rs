@@ -20,7 +20,7 @@ keys! {
     hidden "ottla.console.mode" String "on" [OneOf(&["on", "read-only", "off"])] Medium ReadOnly
         "Whether the HTTP port has the console, and whether its users can change anything." Implemented;
     hidden "ottla.console.hosts" List "" [Any] Medium ReadOnly
-        "The names under which browsers on other machines may open the console. They need HTTPS and a login." Implemented;
+        "The names under which browsers on other machines may open the console. They need HTTPS and authentication." Implemented;
     "auto.create.topics.enable" Boolean "true" [Any] High ReadOnly
         "Whether a topic is created when a client asks for it and it does not exist." Implemented;
     "ottla.auto.create.max.partitions.per.broker" Int "10000" [AtLeast(0)] Low ReadOnly

@@ -14,15 +14,15 @@ keys! {
     "controller.quorum.election.backoff.max.ms" Int "1000" [AtLeast(0)] High ReadOnly
         "How long at most to wait before another election." NoEffect("The pause is at most controller.quorum.election.timeout.ms.");
     "controller.quorum.fetch.timeout.ms" Int "2000" [AtLeast(0)] High ReadOnly
-        "How long without the leader's answer before an election." Implemented;
+        "How long without the leader's response before an election." Implemented;
     "controller.quorum.fetch.max.bytes" Int "1048576" [AtLeast(1)] Low ReadOnly
         "How much of the metadata log one fetch asks for." Implemented;
     "controller.quorum.fetch.snapshot.max.bytes" Int "1048576" [AtLeast(1)] Low ReadOnly
         "How much of a snapshot one fetch asks for." Implemented;
     "controller.quorum.append.linger.ms" Int "25" [AtLeast(0)] Medium ReadOnly
-        "How long the leader gathers records before it writes them." NoEffect("Ottla writes the records that have arrived during a sync together, and does not wait longer.");
+        "How long the leader gathers records before it writes them." NoEffect("Ottla writes the records that have arrived during an fsync together, and does not wait longer.");
     "controller.quorum.request.timeout.ms" Int "2000" [AtLeast(0)] Medium ReadOnly
-        "How long to wait for another controller's answer." Implemented;
+        "How long to wait for another controller's response." Implemented;
     "controller.quorum.retry.backoff.ms" Int "20" [AtLeast(0)] Low ReadOnly
         "How long to wait before asking again." Implemented;
     hidden "controller.performance.always.log.threshold.ms" Long "2000" [AtLeast(0)] Medium ReadOnly

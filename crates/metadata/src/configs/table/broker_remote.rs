@@ -60,7 +60,7 @@ keys! {
     "remote.fetch.max.wait.ms" Int "500" [AtLeast(1)] Medium ClusterWide
         "How long a fetch waits for records from elsewhere." NoEffect(TIER);
     "remote.list.offsets.request.timeout.ms" Long "30000" [AtLeast(1)] Medium ClusterWide
-        "How long a question for an offset waits for an answer from elsewhere." NoEffect(TIER);
+        "How long an offset lookup waits for remote storage." NoEffect(TIER);
     "log.local.retention.bytes" Long "-2" [AtLeast(-2)] Medium ClusterWide
         "How much of a tiered log stays on the local disk; -2 follows log.retention.bytes." NoEffect(TIER);
     "log.local.retention.ms" Long "-2" [AtLeast(-2)] Medium ClusterWide

@@ -40,7 +40,7 @@ keys! {
     "replica.socket.receive.buffer.bytes" Int "65536" [Any] High ReadOnly
         "The receive buffer of a follower's socket." NoEffect("The operating system sizes the buffer.");
     "replica.socket.timeout.ms" Int "30000" [Any] High ReadOnly
-        "How long a follower waits for an answer." Implemented;
+        "How long a follower waits for a response." Implemented;
     "replication.quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly
         "How many samples the replication quota is averaged over." NoEffect("The throttle averages over one second.");
     "replication.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
@@ -62,5 +62,5 @@ keys! {
     "initial.broker.registration.timeout.ms" Int "60000" [Any] Medium ReadOnly
         "How long a starting broker tries to register." NoEffect("A node waits for its quorum without a limit, and logs why.");
     "controller.socket.timeout.ms" Int "30000" [Any] Medium ReadOnly
-        "How long a broker waits for the controller's answer." NoEffect("Ottla uses controller.quorum.request.timeout.ms and replica.socket.timeout.ms.");
+        "How long a broker waits for the controller's response." NoEffect("Ottla uses controller.quorum.request.timeout.ms and replica.socket.timeout.ms.");
 }

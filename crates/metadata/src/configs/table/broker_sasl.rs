@@ -12,19 +12,19 @@ keys! {
     "sasl.mechanism.inter.broker.protocol" String "GSSAPI" [Any] Medium ReadOnly
         "The mechanism used to talk to other brokers." Partly(NODE_LOGIN);
     "sasl.server.max.receive.size" Int "524288" [Any] Medium ReadOnly
-        "The largest message of a login." Partly("Only a message of OAUTHBEARER may be larger than 8 KiB.");
+        "The largest SASL message." Partly("Only a message of OAUTHBEARER may be larger than 8 KiB.");
     "sasl.client.callback.handler.class" Class null [Any] Medium ReadOnly
-        "A Java class that answers questions of a SASL client." Refused(JVM);
+        "A Java class that handles the callbacks of a SASL client." Refused(JVM);
     "sasl.server.callback.handler.class" Class null [Any] Medium ReadOnly
-        "A Java class that answers questions of a SASL server." Partly("Ottla accepts only Kafka's OAuthBearerValidatorCallbackHandler, and does not need it.");
+        "A Java class that handles the callbacks of a SASL server." Partly("Ottla accepts only Kafka's OAuthBearerValidatorCallbackHandler, and does not need it.");
     "sasl.login.callback.handler.class" Class null [Any] Medium ReadOnly
-        "A Java class that answers questions of a login." Refused(JVM);
+        "A Java class that handles the callbacks of a SASL login." Refused(JVM);
     "sasl.login.class" Class null [Any] Medium ReadOnly
         "A Java class that logs in." Refused(JVM);
     "sasl.login.connect.timeout.ms" Int null [Any] Low ReadOnly
         "How long to wait for a connection to the login server." NoEffect(NODE_LOGIN);
     "sasl.login.read.timeout.ms" Int null [Any] Low ReadOnly
-        "How long to wait for the login server's answer." NoEffect(NODE_LOGIN);
+        "How long to wait for the login server's response." NoEffect(NODE_LOGIN);
     "sasl.login.refresh.buffer.seconds" Short "300" [Any] Medium PerBroker
         "How long before its end a login is renewed." NoEffect(NODE_LOGIN);
     "sasl.login.refresh.min.period.seconds" Short "60" [Any] Medium PerBroker

@@ -54,7 +54,7 @@ keys! {
     hidden "group.share.persister.class.name" String "org.apache.kafka.server.share.persister.DefaultStatePersister" [Any] Medium ReadOnly
         "The Java class that keeps the state of share groups." Refused(JVM);
     "share.coordinator.append.linger.ms" Int "-1" [AtLeast(-1)] Medium ReadOnly
-        "How long the share coordinator gathers records before it writes them." NoEffect("Ottla writes together whatever arrives during a sync.");
+        "How long the share coordinator gathers records before it writes them." NoEffect("Ottla writes together whatever arrives during an fsync.");
     "share.coordinator.cached.buffer.max.bytes" Int "1048588" [AtLeast(524288)] Medium ClusterWide
         "How large a buffer the share coordinator keeps for its next batch." NoEffect(LOADBUF);
     hidden "share.coordinator.cold.partition.snapshot.interval.ms" Int "300000" [AtLeast(1)] Low ReadOnly

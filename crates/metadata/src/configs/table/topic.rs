@@ -20,9 +20,9 @@ keys! {
     "file.delete.delay.ms" Long "60000" [AtLeast(0)] Medium ClusterWide
         "How long the files of a removed segment stay on the disk." NoEffect("Ottla deletes these files at once.");
     "flush.messages" Long "9223372036854775807" [AtLeast(1)] Medium ClusterWide
-        "After how many records the log is synced. With ottla.durability=synced this has no effect, because every record is synced before it is acknowledged with acks=all. 1 is the same as ottla.durability=synced." Implemented;
+        "After how many records the log is flushed with an fsync. With ottla.durability=synced this has no effect, because every record is flushed before it is acknowledged with acks=all. 1 is the same as ottla.durability=synced." Implemented;
     "flush.ms" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
-        "After how many milliseconds records are synced, with ottla.durability=replicated. Acknowledgements do not wait for it." Implemented;
+        "After how many milliseconds records are flushed with an fsync, with ottla.durability=replicated. Acknowledgements do not wait for it." Implemented;
     "follower.replication.throttled.replicas" List "" [ThrottledReplicas] Medium ClusterWide
         "Which replicas fetch no faster than follower.replication.throttled.rate, as partition:broker." Implemented;
     "index.interval.bytes" Int "4096" [AtLeast(0)] Medium ClusterWide
@@ -52,7 +52,7 @@ keys! {
     "min.insync.replicas" Int "1" [AtLeast(1)] Medium ClusterWide
         "How many in-sync replicas a partition needs to accept records with acks=all. A partition with fewer replicas needs all of them." Implemented;
     "ottla.durability" String "synced" [OneOf(&["synced", "replicated"])] High ClusterWide
-        "When a record is acknowledged with acks=all: synced, after all in-sync replicas have synced it to disk; replicated, after all in-sync replicas have it in memory." Implemented;
+        "When a record is acknowledged with acks=all: synced, after all in-sync replicas have made it durable with an fsync; replicated, after all in-sync replicas have written it to the operating system." Implemented;
     hidden "ottla.share.delay.ms" Long "0" [AtLeast(0)] Medium ClusterWide
         "How long after its timestamp a record is delivered to share groups." Implemented;
     "preallocate" Boolean "false" [Any] Medium ClusterWide

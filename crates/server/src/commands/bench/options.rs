@@ -91,10 +91,10 @@ pub(super) struct Producers {
     /// Connections that produce. Each leader gets at least one.
     #[arg(long, default_value_t = 4, value_name = "N", value_parser = value_parser!(u32).range(1..=CONNECTIONS_MAX))]
     pub connections: u32,
-    /// Requests that a connection sends without waiting for an answer [default: 5; with a rate: 100].
+    /// Requests that a connection sends without waiting for a response [default: 5; with a rate: 100].
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..))]
     pub in_flight: Option<u16>,
-    /// Who must have a record before the broker answers: the leader, or all replicas in sync.
+    /// Who must have a record before the broker responds: the leader, or all replicas in sync.
     #[arg(long, value_enum, default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
 }

@@ -28,7 +28,7 @@ pub(super) trait Workload {
     async fn measure(&self, run: &mut Run<'_>) -> Result<()>;
 }
 
-/// Produce as fast as the broker answers, or at a fixed rate.
+/// Produce as fast as the broker responds, or at a fixed rate.
 ///
 /// At a fixed rate, the latency of a request counts from the time when it was due. So a stall of the broker shows in
 /// all requests that had to wait.
@@ -303,8 +303,8 @@ impl Workload for Txn {
 
 /// Open many connections, and produce beside them while they are idle.
 ///
-/// Measures how long it takes to connect, log in and get the first answer. With --pid, it shows the memory of a
-/// connection. At the end, each connection must still answer.
+/// Measures how long it takes to connect, authenticate and get the first response. With --pid, it shows the memory of a
+/// connection. At the end, each connection must still respond.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

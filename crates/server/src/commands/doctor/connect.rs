@@ -23,7 +23,7 @@ use crate::settings::cluster::is_loopback;
 /// Connect as a client does, and say at which step it fails.
 ///
 /// A client asks one broker for the addresses of all, and then uses those. This checks each step: the name, the port,
-/// TLS and the login, and each advertised address. Run it where the client runs. The exit code is 1 if a step fails.
+/// TLS and authentication, and each advertised address. Run it where the client runs. The exit code is 1 if a step fails.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -26,7 +26,7 @@ const THROTTLED_UNKNOWN: &str = "throttled clients are not shown: that needs bro
 /// Watch the nodes, the busiest partitions, the groups with the most lag, and slow clients.
 ///
 /// Slow clients are the consumers with the most lag, and the clients that a quota has made wait in the last 10 seconds.
-/// Each broker names up to 20 of those, to users with the right DescribeConfigs on the cluster.
+/// Each broker names up to 20 of those, to users with the permission DescribeConfigs on the cluster.
 ///
 /// Rates are differences of offsets, so they include the markers of transactions. The rate of a group changes only when
 /// it commits. LAG leaves out partitions without a committed offset. LEADS leaves out the partitions of

@@ -12,7 +12,7 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
     text.gauge("ottla_node_info", "Always 1.").add(&identity, 1);
     text.gauge(
         "ottla_scrape_complete",
-        "0 if series are missing: a part of the node did not answer, or the lag of a group is unknown.",
+        "0 if series are missing: a part of the node did not respond, or the lag of a group is unknown.",
     )
     .set(u8::from(sample.is_complete));
     write_listeners(text, config, &sample.counts.listeners);
@@ -58,7 +58,7 @@ fn write_listeners(text: &mut Text, config: &BrokerConfig, counts: &[ListenerCou
         .collect();
     text.gauge(
         "ottla_listener_open_without_authentication",
-        "1 if the network gets in without a login.",
+        "1 if other machines can connect without authentication.",
     )
     .of(&rows, |(it, _)| u8::from(config.is_open(it)));
     text.gauge(
@@ -81,12 +81,12 @@ fn write_listeners(text: &mut Text, config: &BrokerConfig, counts: &[ListenerCou
     .of(&rows, |(_, it)| it.opened);
     text.counter(
         "kafka_server_socket_server_metrics_successful_authentication_total",
-        "Logins by SASL or by certificate, repeated ones included.",
+        "Authentications by SASL or by certificate, including reauthentications.",
     )
     .of(&rows, |(_, it)| it.logins);
     text.counter(
         "kafka_server_socket_server_metrics_failed_authentication_total",
-        "Failed logins and TLS handshakes.",
+        "Failed authentications and TLS handshakes.",
     )
     .of(&rows, |(_, it)| it.failed_logins);
 }
