@@ -24,13 +24,12 @@ def plain_environment():
     return {name: value for name, value in os.environ.items() if not name.startswith(("OTTLA_", "KAFKA_"))}
 
 
-def parser_with_sides(description, against=True):
+def parser_with_sides(description):
     """A parser with the options that choose the brokers and their place."""
     parser = argparse.ArgumentParser(description=description)
     add = parser.add_argument
     add("--ottla", type=lambda it: Path(it).absolute(), default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
-    if against:
-        add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
+    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--data", type=Path, help="a folder on the disk that you want to measure")
     add("--port", type=int, default=19000, help="the lowest port to use")
     return parser
@@ -40,19 +39,6 @@ def sides_of(args):
     """The class, the name and the further arguments of `start` for each side."""
     others = {"nothing": [], "kafka": [(Kafka, "Kafka", [])]}
     return [(Ottla, "Ottla", [args.ottla]), *others.get(args.against, [(Ottla, "Other", [args.against])])]
-
-
-def print_stalls(args, measures):
-    """Each measure takes a program, and returns the latencies of a load."""
-    if not args.ottla.exists():
-        raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
-    programs = [it for it in (args.ottla, args.against) if it]
-    print("| ms, each turn | program | p99 | slowest |\n|---|---|--:|--:|")
-    for name, measure in measures.items():
-        turns = [[measure(program) for program in programs] for _ in range(args.turns)]
-        for program, runs in zip(programs, zip(*turns)):
-            cells = [", ".join(f"{run[key]:.0f}" for run in runs) for key in ("p99", "max")]
-            print("| " + " | ".join([name, str(program), *cells]) + " |", flush=True)
 
 
 def free_ports(count, lowest):
@@ -91,11 +77,9 @@ def stat(pid, number):
 
 
 class Brokers:
-    """The nodes of one side. `stack` stops them. In a setting, `{side}` stands for its name, and `{id}` for the node."""
+    """The nodes of one side. `stack` stops them."""
 
     is_kafka = False
-    # A command around each node.
-    wrap = ""
 
     def __init__(self, name, folder, nodes, lowest_port, network=Network()):
         self.name, self.folder, self.nodes, self.network = name, folder / name, nodes, network
@@ -159,15 +143,15 @@ class Ottla(Brokers):
             command += [f"-X{it}" for it in [*self.listeners(id), *self.network.broker_settings()]]
             # As tests/peers/kafka.sh sets them.
             command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0"]
-            command += [it.replace("{side}", self.name).replace("{id}", str(id)) for it in settings]
-            processes.append(self.launch(stack, id, self.wrap.format(id=id).split() + command))
+            command += settings
+            processes.append(self.launch(stack, id, command))
         # A node prints one line when it is ready.
-        self.ready_lines = [process.stdout.readline().decode() for process in processes]
-        for id, line in enumerate(self.ready_lines, 1):
+        ready_lines = [process.stdout.readline().decode() for process in processes]
+        for id, line in enumerate(ready_lines, 1):
             if not line:
                 raise SystemExit(f"{self.name} did not start:\n{(self.folder / f'{id}.log').read_text()}")
         self.start_seconds = time.monotonic() - began
-        self.processes, self.pids = processes, [process.pid for process in processes]
+        self.pids = [process.pid for process in processes]
         return self
 
     def listeners(self, id):
@@ -200,13 +184,13 @@ class Kafka(Brokers):
             f"offsets.topic.replication.factor={min(self.nodes, 3)}",
             f"transaction.state.log.replication.factor={min(self.nodes, 3)}",
             *self.network.broker_settings(),
-            *(it.removeprefix("-X").replace("{side}", self.name) for it in more),
+            *(it.removeprefix("-X") for it in more),
         ]
         if self.network.listen != self.network.advertise:
             # Kafka's small fixed buffers would limit it. With -1, the kernel sizes them, as it does for Ottla.
             settings += [f"{it}.buffer.bytes=-1" for it in ("socket.send", "socket.receive", "replica.socket.receive")]
         stack.callback(subprocess.run, [KAFKA_SCRIPT, "stop", self.folder], check=False)
-        environment = {**os.environ, "HEAP": "1g", "JVM": JVM, "WRAP": self.wrap, "EXTRA": "\n".join(settings)}
+        environment = {**os.environ, "HEAP": "1g", "JVM": JVM, "EXTRA": "\n".join(settings)}
         environment |= {"LISTEN": self.network.listen, "ADVERTISE": self.network.advertise, "SECURITY": self.network.protocol}
         command = [KAFKA_SCRIPT, "start", self.folder, str(self.port), str(self.nodes)]
         if subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=False).returncode != 0:

@@ -13,12 +13,13 @@ from statistics import median
 
 sys.dont_write_bytecode = True
 import network  # noqa: E402
-from aims import DISK, FLOOR, print_aims  # noqa: E402
 from brokers import Floor, PlainFloor, SyncedFloor, Tansu, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from chart import bars  # noqa: E402
 from disk import rates  # noqa: E402
 from figures import number, ratio  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
+
+FLOOR, DISK = "floor", "disk"
 
 
 def options():
@@ -156,14 +157,13 @@ def compare(args, rows, stack):
     print_table(sides + others, rows, results)
     if args.disk:
         print_limits(rows, results)
-    if args.floor:
-        print_aims(rows, args.nodes, results)
     if args.chart:
         args.chart.write_text(chart(sides, rows, results))
     for side, rest in zip(sides, rests):
+        most = max(run["broker"]["memory_bytes"] for row in rows for run in results[row.name, side.name]) / 1e6
         print(
             f"\n{side.name}: ready after {rest['start_ms']:.0f} ms; idle {rest['idle_mib']:.1f} MiB, "
-            f"{rest['idle_cpu']:.2%} of a core; {side.memory_mib():.1f} MiB after the load"
+            f"{rest['idle_cpu']:.2%} of a core; {side.memory_mib():.1f} MiB after the load, at most {number(most)} MB after a trial"
         )
 
 

@@ -3,12 +3,10 @@
 import signal
 import sys
 import tempfile
-import time
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
-import light_load
 import network
 from brokers import parser_with_sides, sides_of
 from figures import number, ratio
@@ -30,20 +28,6 @@ def chosen(args, rows):
     if unknown := [name for name in names if name not in by_name]:
         raise SystemExit(f"there is no row {unknown[0]}: see --help")
     return [by_name[name] for name in names]
-
-
-def beside_a_light_load(args, side, work, record_bytes=100):
-    """Returns the seconds that `work()` takes, the CPU seconds of the broker, and the milliseconds of the slowest record."""
-    cost = []
-
-    def timed():
-        began, before = time.monotonic(), side.cpu_seconds()
-        work()
-        cost.extend([time.monotonic() - began, side.cpu_seconds() - before])
-
-    load = f"produce --rate 200 -p 1 --connections 1 -r {side.nodes} --record-size {record_bytes}"
-    slowest = light_load.beside(side, args.ottla, load, timed)["max"]
-    return *cost, slowest
 
 
 def compare(args, rows, measure, settings=()):
