@@ -3,7 +3,7 @@
 //! A log refuses appends when too much waits for its disk. So a batch takes *credit* before it goes
 //! to its shard, and gives it back when it is written. While it waits for credit, its connection
 //! reads no further request. No batch is refused here: after some seconds, it goes on without
-//! credit. See docs/decisions/0065-overload.md.
+//! credit. See docs/internals/resource-limits.md.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 

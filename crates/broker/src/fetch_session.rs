@@ -6,7 +6,7 @@
 //!
 //! A fetch must not cost more because its session has thousands of quiet partitions. So a partition *rests* when
 //! its reader has everything, and fetches leave it out. It is awake again when the client names it, when its
-//! shard has news, and when the metadata change (docs/decisions/0052-resting-partitions.md).
+//! shard has news, and when the metadata change (docs/internals/replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -2,7 +2,7 @@
 //!
 //! Its fetch can ask for 50 MiB from files. The node would read them all before it sends a byte, and
 //! the disk would rest while it sends. So an answer has only some of these files, and the node
-//! reads the next ones meanwhile (docs/decisions/0078-files-take-turns.md).
+//! reads the next ones meanwhile (docs/internals/storage.md).
 //!
 //! Of the partitions that fit into the limit of a request, the one that has waited longest goes first.
 

@@ -1,7 +1,7 @@
 //! Runs the server's side of a TLS handshake on other threads.
 //!
 //! A signature takes up to milliseconds, and anybody can ask for one. A thousand clients that connect
-//! together would otherwise stop all requests for a second (docs/decisions/0083-tls-and-a-network.md).
+//! together would otherwise stop all requests for a second (docs/internals/resource-limits.md).
 
 use std::io;
 use std::pin::Pin;

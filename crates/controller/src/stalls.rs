@@ -1,5 +1,5 @@
 //! Brokers that ask to be fenced while they serve, because their disks hang
-//! (docs/decisions/0100-needless-elections.md).
+//! (docs/internals/replication.md).
 //!
 //! If most brokers ask, they probably share their storage. While none is sound, fencing would only
 //! shrink each ISR, and leave all partitions to the last broker.

@@ -1,5 +1,5 @@
 //! Leaders that send heartbeats, but that their followers cannot reach
-//! (docs/decisions/0097-leaders-that-nobody-reaches.md).
+//! (docs/internals/replication.md).
 //!
 //! Such a leader would take its followers out of the ISR, and then refuse all producers. So it leaves
 //! the ISR itself. That is safe at any time, as fencing is.

@@ -1,5 +1,5 @@
 //! Compares disk calls on the calling thread with disk calls on a disk thread, and new buffers with
-//! reused ones. The results are in docs/decisions/0003-disk-threads.md.
+//! reused ones. The rules that follow from it are in docs/internals/storage.md.
 //!
 //! `cargo run --release -p ottla-env-tokio --example disk_threads [DIR]`
 

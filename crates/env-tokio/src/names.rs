@@ -1,4 +1,4 @@
-//! Connects to a host by its name, also while DNS is slow or down (docs/decisions/0088-slow-surroundings.md).
+//! Connects to a host by its name, also while DNS is slow or down (docs/internals/resource-limits.md).
 //!
 //! A dead name server delays each lookup by five seconds, and a node gives up on a connection sooner.
 //! So a lookup outlives its caller, and later callers can use its addresses.

@@ -173,7 +173,7 @@ fn concerns_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// For a peer on this machine, the kernel's larger buffer is slower (docs/decisions/0022-hot-path.md).
+/// For a peer on this machine, the kernel's larger buffer is slower (docs/internals/design-notes.md).
 /// Other peers may be far away, so the kernel sizes their buffers.
 const LOCAL_SEND_BUFFER_BYTES: usize = 512 << 10;
 

@@ -2,7 +2,7 @@
 //!
 //! A thread is started when there is work and no idle thread, and [`Pool::release_unused`] ends it. Tokio's own blocking pool is not
 //! used: it grows to hundreds of threads, its queue is unbounded, and each call costs more
-//! (docs/decisions/0003-disk-threads.md).
+//! (docs/internals/storage.md).
 
 use std::collections::VecDeque;
 use std::future::Future;

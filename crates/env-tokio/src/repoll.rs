@@ -5,7 +5,7 @@
 //! task and wakes an idle thread, which costs more than a small request.
 //!
 //! Tokio delivers the wake-up of a real yield after the poll. So a yield lets other tasks run,
-//! unless the task was also woken in that poll (docs/decisions/0072-needless-waits.md). [`give_way`]
+//! unless the task was also woken in that poll (docs/internals/resource-limits.md). [`give_way`]
 //! has no such exception.
 
 use std::cell::Cell;

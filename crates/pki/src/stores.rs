@@ -117,7 +117,7 @@ fn with_lines(pem: &str) -> String {
 
 #[allow(
     deprecated,
-    reason = "ring has no post-quantum key exchange; see decision 21"
+    reason = "ring has no post-quantum key exchange; see docs/internals/design-notes.md"
 )]
 pub(crate) fn ring_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()

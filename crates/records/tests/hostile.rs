@@ -338,7 +338,7 @@ fn a_caller_can_tell_which_batches_are_costly() {
     assert!(quick_bytes_max(b"short", &target(Codec::Lz4, None)).is_some());
 }
 
-/// The cost of decision 2: invalid records in a compressed batch are accepted.
+/// The cost of not decompressing: invalid records in a compressed batch are accepted.
 #[test]
 fn a_compressed_batch_that_lies_is_found_only_by_looking() {
     let mut raw = Raw::new(3, compress(Codec::Lz4, None, &body(2)).to_vec());

@@ -1,4 +1,4 @@
-//! How a statically linked program resolves host names. See docs/decisions/0044-packages.md.
+//! How a statically linked program resolves host names. See docs/internals/design-notes.md.
 
 use std::ffi::{c_char, c_int};
 

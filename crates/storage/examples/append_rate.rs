@@ -2,7 +2,7 @@
 //!
 //! `cargo run --release -p ottla-storage --example append_rate -- DIR [GIB] [ROUNDS]`
 //!
-//! The results are in docs/decisions/0004-buffered-or-direct.md.
+//! The rule that follows from it is in docs/internals/storage.md.
 
 #![allow(
     clippy::disallowed_types,

@@ -1,5 +1,5 @@
 //! While readers are behind the tail, or all consumers pause, a log writes through the page cache
-//! (docs/decisions/0087-lagging-groups.md).
+//! (docs/internals/storage.md).
 //!
 //! Those writes cost more CPU time. So they last only for a multiple of the bytes that were read, and
 //! one look at old records does not slow a log down for long.

@@ -1,4 +1,4 @@
-//! Shows whether the disk of a log directory makes progress (docs/decisions/0088-slow-surroundings.md).
+//! Shows whether the disk of a log directory makes progress (docs/internals/replication.md).
 //!
 //! Only records that become durable count. The page cache takes writes although its disk hangs, and
 //! the sync of an unchanged file may never reach the device.

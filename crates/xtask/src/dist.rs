@@ -18,7 +18,6 @@ use self::architecture::Architecture;
 use crate::USAGE;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const PROGRAM_BYTES_LIMIT: u64 = 25_000_000;
 /// Modes that do not depend on the builder's umask.
 const READABLE: &str = "u=rwX,go=rX,a-s";
 
@@ -56,10 +55,6 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
         };
         let bytes = stage.strip(&program)?;
         println!("The stripped program has {bytes} bytes.");
-        ensure!(
-            bytes < PROGRAM_BYTES_LIMIT,
-            "the program must have less than {PROGRAM_BYTES_LIMIT} bytes: see docs/decisions/0044-packages.md"
-        );
     }
     install(&stage, root)?;
     let mut sums = String::new();

@@ -1,7 +1,7 @@
 //! Checks the licences and sources of all dependencies against `deny.toml`, for our workspace and
 //! for `fuzz/` and `sim/guest/`.
 //!
-//! If `cargo-deny` is installed, it runs, too. See docs/decisions/0006-licences.md.
+//! If `cargo-deny` is installed, it runs, too. See docs/internals/design-notes.md.
 
 use std::collections::BTreeSet;
 use std::path::Path;

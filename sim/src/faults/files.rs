@@ -161,7 +161,7 @@ pub(super) fn misplace_block(world: &mut World, machine: NodeId) -> bool {
     let to = dice.index(sectors - len);
     let from = to + dice.index(2);
     // Nothing proves records that were never synced, so a foreign batch can pass for one of them if
-    // it begins at the same byte (decision 27).
+    // it begins at the same byte (docs/internals/storage.md).
     if to * SECTOR >= proven_bytes(world, machine, &path).unwrap_or(0) {
         let own: Vec<_> = starts(&target).collect();
         let mut foreign = starts(&source).filter(|at| (from..from + len).contains(&(at / SECTOR)));
@@ -190,7 +190,7 @@ pub(super) fn misplace_start(world: &mut World, machine: NodeId) -> bool {
     let (from, to) = pairs[dice.index(pairs.len())];
     let source = world.written_bytes(machine, from);
     let target = world.written_bytes(machine, to);
-    // Nothing proves records that were never synced (decision 27). Recovery can only tell those of
+    // Nothing proves records that were never synced (docs/internals/storage.md). Recovery can only tell those of
     // the quorum from them.
     let proven = proven_bytes(world, machine, to).unwrap_or(0);
     if proven == 0 && to.ends_with(names::segment_file(0, names::LOG)) {

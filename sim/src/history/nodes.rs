@@ -168,7 +168,7 @@ impl Inner {
     }
 
     /// The damage of a node's log. If a power loss leaves a claim, and garbage but no missing sector,
-    /// recovery must assume that the sync had finished (decision 5). From its report on, that
+    /// recovery must assume that the sync had finished (docs/internals/storage.md). From its report on, that
     /// garbage counts as damage.
     fn damage_on(&mut self, id: BrokerId, at: TopicPartition, seen: &Seen) -> Marks {
         let is_fragile = self.fragile == Some(id);
@@ -405,7 +405,7 @@ impl Inner {
                     || self.moved.contains(&at)
             }
             Fault::ElectUncleanly => {
-                // The last candidate can have stopped before it created the log (decision 18).
+                // The last candidate can have stopped before it created the log.
                 let is_empty = self.registers.get(&at).map_or(0, Register::committed_end) == 0;
                 let topic = self.catalog.image.topic_by_id(at.topic_id);
                 let assigned = topic.and_then(|it| it.partition(at.partition.0));

@@ -95,7 +95,7 @@ impl Rig {
     pub(crate) fn new(seed: u64) -> Rig {
         crate::run::draw_hash_keys();
         let mut profile = Profile::calm();
-        // Recovery can take such garbage for damage (decision 5), which one node cannot repair.
+        // Recovery can take such garbage for damage, which one node cannot repair.
         profile.disk.garbage_in_new_sectors = false;
         let world = World::new(seed, profile);
         Rig {

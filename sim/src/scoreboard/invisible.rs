@@ -156,7 +156,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("STO-26", NoInput("a log runs one sync at a time, and each result has its present durable end")),
     ("STO-30", NoInput("a cut drops the partition that owns the pass. That stops the pass, and the new partition has no pass whose result it could take")),
     ("STO-40", NoInput("a log that takes appends back is opened again from its files. So the cut runs only if the file has no batch after the end")),
-    ("STO-checkpoint/b", Harmless("a read reports the damage instead of the start, as for all damage before a checkpoint (decision 51)")),
+    ("STO-checkpoint/b", Harmless("a read reports the damage instead of the start, as for all damage before a checkpoint")),
     ("STO-checkpoint/c", Harmless("it costs time only")),
     ("STO-newest-time", Harmless("it costs time only")),
     ("STO-cut-reads-all", Harmless("it costs time only")),

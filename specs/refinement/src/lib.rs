@@ -7,7 +7,7 @@
 //! specification. A step without an action must change nothing.
 //!
 //! The specifications say what a replica *may* do. They do not say that it makes progress, and they have no
-//! invariants: those stay with the oracles and the models. See docs/decisions/0053-refinement.md.
+//! invariants: those stay with the oracles and the models. See docs/internals/simulator.md.
 
 /// Refuses the action unless the condition holds. The text says what the guard demands.
 macro_rules! guard {

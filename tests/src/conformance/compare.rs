@@ -314,9 +314,9 @@ pub fn document(sessions: &[Session], differences: &Differences) -> String {
     );
     let _ = writeln!(
         out,
-        "The tests compare Ottla's answers with those of Apache Kafka 4.3.1, field by field: {total} requests in {} sessions in\n\
+        "The tests compare Ottla's responses with those of Apache Kafka 4.3.1, field by field: {total} requests in {} sessions in\n\
          `tests/conformance/`, valid and invalid ones. These are the intended differences. With any other difference the tests\n\
-         fail.\n",
+         fail. [Differences from Kafka](differences-from-kafka.md) also covers behaviour that single requests do not show.\n",
         sessions.len()
     );
     out.push_str("## Differences\n\n");
@@ -332,7 +332,7 @@ pub fn document(sessions: &[Session], differences: &Differences) -> String {
         for known in &differences.difference {
             let api = if known.api == "*" { "all" } else { &known.api };
             let path = match known.path.as_str() {
-                "*" => "the answer".to_owned(),
+                "*" => "the response".to_owned(),
                 path => format!("`{}`", path.trim_start_matches("*.")),
             };
             let _ = writeln!(
@@ -345,20 +345,11 @@ pub fn document(sessions: &[Session], differences: &Differences) -> String {
         }
         out.push('\n');
     }
-    out.push_str(
-        "Beyond these requests: like Kafka, the node replaces bytes that are not UTF-8. But it refuses a text that then exceeds 32,767 bytes.\n\
-         A consumer that is far behind gets [smaller answers](decisions/0078-files-take-turns.md) than its `fetch.max.bytes` allows.\n\
-         Metadata lists a fenced broker for [one more second](decisions/0092-restarts-and-early-checks.md).\n\
-         A fetch of stable offsets [writes a tombstone](decisions/0094-coordinators-prove-themselves.md) to a replicated `__consumer_offsets`.\n\
-         A leader that has lost both the controller and a follower [refuses producers and end offsets](decisions/0095-leaders-that-are-cut-off.md).\n\
-         A leader that its followers cannot reach [is replaced](decisions/0097-leaders-that-nobody-reaches.md). A broker that has lost the controller and may name old leaders [closes connections that only ask for metadata](decisions/0106-broken-links-after-a-restart.md#a-follower-that-is-cut-off-sends-clients-away).\n\
-         A large batch with `acks=1` [can time out](decisions/0098-waits-hold-no-shared-memory.md).\n\n",
-    );
     out.push_str("## What is compared\n\n| API | Exchanges |\n|---|---|\n");
     for (api, (exchanges, _)) in &count {
         let name = match api.as_str() {
             "raw" => "invalid requests",
-            "later" => "delayed answers (JoinGroup, SyncGroup, Fetch)",
+            "later" => "delayed responses (JoinGroup, SyncGroup, Fetch)",
             api => api,
         };
         let _ = writeln!(out, "| {name} | {exchanges} |");

@@ -1,5 +1,5 @@
 //! Makes a client ask another broker for metadata, if this one is cut off
-//! (docs/decisions/0095-leaders-that-are-cut-off.md).
+//! (docs/internals/replication.md).
 //!
 //! Clients ask on a connection that they have, and open it again at once while they take this broker for
 //! a leader. So one answer names no leader, and the next request ends the connection. A new connection

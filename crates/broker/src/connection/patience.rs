@@ -1,4 +1,4 @@
-//! When a client may miss a time limit (docs/decisions/0101-slow-clients.md).
+//! When a client may miss a time limit (docs/internals/resource-limits.md).
 //!
 //! Many clients touch their connections only when their application polls, and some have slow links.
 //! So the short limits for handshakes, logins, requests and answers count only while others may need

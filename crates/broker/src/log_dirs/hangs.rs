@@ -1,4 +1,4 @@
-//! Disks that hang without an error (docs/decisions/0088-slow-surroundings.md).
+//! Disks that hang without an error (docs/internals/replication.md).
 //!
 //! The replicas in such a directory leave their ISRs. If it is the first, the node cannot follow the
 //! metadata either. So it asks to be fenced, gives up the lead of the quorum, and *withdraws*: it sends

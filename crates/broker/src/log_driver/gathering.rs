@@ -1,7 +1,7 @@
 //! Gathers batches into fewer writes and syncs.
 //!
 //! Batches that arrive during a sync are written together when it ends. The next sync waits for
-//! that write. See docs/decisions/0061-gathering.md.
+//! that write. See docs/internals/storage.md.
 
 use types::sometimes;
 

@@ -1,7 +1,7 @@
 //! Follows sampled requests from their first bytes to the last byte of their answers.
 //!
 //! The program supplies the [`Tracer`], which has the clock and the random numbers. A node without one has no
-//! [`Recording`], so the simulator runs none of this (docs/decisions/0045-traces.md).
+//! [`Recording`], so the simulator runs none of this (docs/internals/design-notes.md).
 
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -1,5 +1,5 @@
 //! Knows whether this node copies old records. Its disk is at its limit then, so its replicas do not join
-//! an ISR, where producers would wait for that disk (docs/decisions/0091-catch-up-first.md).
+//! an ISR, where producers would wait for that disk (docs/internals/replication.md).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

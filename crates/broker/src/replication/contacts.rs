@@ -1,4 +1,4 @@
-//! When this broker last heard from the controller and its followers (docs/decisions/0095-leaders-that-are-cut-off.md).
+//! When this broker last heard from the controller and its followers (docs/internals/replication.md).
 //!
 //! A broker that is cut off from the other nodes never learns of its successors, while clients may still reach it.
 //! Both kinds of contact end before its session does. That is no proof, and no commit relies on it.

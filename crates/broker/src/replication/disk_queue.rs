@@ -1,4 +1,4 @@
-//! Limits the copied bytes that wait for a follower's disk (docs/decisions/0084-followers-fetch-ahead.md).
+//! Limits the copied bytes that wait for a follower's disk (docs/internals/replication.md).
 //!
 //! A network is often faster than a disk. Each sync that a producer needs would wait behind these bytes.
 

@@ -3,7 +3,7 @@
 //! A fetch is a job of the shard, so records go from the socket to the log within one task.
 //!
 //! A partition fetches again at once, while its disk still works. Producers wait for the news of that
-//! sync, so the fetcher *reports* it beside the fetch (docs/decisions/0084-followers-fetch-ahead.md).
+//! sync, so the fetcher *reports* it beside the fetch (docs/internals/replication.md).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) struct Demand {
 }
 
 /// An answer waits for its slowest read. So old records come on a connection of their own
-/// (docs/decisions/0089-large-clusters.md).
+/// (docs/internals/replication.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Lane {
     #[default]

@@ -1,4 +1,4 @@
-//! The leaders that this broker asks in vain (docs/decisions/0097-leaders-that-nobody-reaches.md).
+//! The leaders that this broker asks in vain (docs/internals/replication.md).
 //!
 //! Only a follower knows that. To its leader, it looks the same while it pauses, or takes a long answer.
 

@@ -1,4 +1,4 @@
-//! How many bytes a follower asks for in one fetch (docs/decisions/0076-noisy-neighbours.md).
+//! How many bytes a follower asks for in one fetch (docs/internals/replication.md).
 //!
 //! Both brokers spend time on each batch, and 10 MiB can have over 100,000. Producers would wait
 //! for all of them. So the window starts small, and grows only while the answers have few batches.

@@ -1,4 +1,4 @@
-//! Decides when logs write a checkpoint for recovery (docs/decisions/0051-many-and-large-logs.md).
+//! Decides when logs write a checkpoint for recovery (docs/internals/storage.md).
 
 use env::Env;
 use types::TopicPartition;

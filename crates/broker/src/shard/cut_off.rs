@@ -1,5 +1,5 @@
 //! A leader that is cut off from the other nodes, and may have a successor
-//! (docs/decisions/0095-leaders-that-are-cut-off.md).
+//! (docs/internals/replication.md).
 //!
 //! It still serves its committed records. But it takes no batches, and answers no question about the end of the log.
 

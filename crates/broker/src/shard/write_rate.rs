@@ -1,4 +1,4 @@
-//! Tells whether a shard writes too fast for the page cache (docs/decisions/0087-lagging-groups.md).
+//! Tells whether a shard writes too fast for the page cache (docs/internals/storage.md).
 
 use types::Mono;
 

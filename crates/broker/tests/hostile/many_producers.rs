@@ -1,4 +1,4 @@
-//! Partitions that remember many producers (docs/decisions/0102-many-producers.md).
+//! Partitions that remember many producers (docs/internals/replication.md).
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! A process stands still, and goes on (docs/decisions/0103-pauses-and-shared-state.md).
+//! A process stands still, and goes on (docs/internals/replication.md).
 
 use crate::cluster::Cluster;
 

@@ -2,7 +2,7 @@
 //!
 //! A device moves one run of memory much faster than 256 single pages. The allocator asks for huge
 //! pages, too, but splits them when it gives memory back. So these buffers have a mapping of their
-//! own, which gives back only whole huge pages (docs/decisions/0064-huge-pages.md).
+//! own, which gives back only whole huge pages (docs/internals/storage.md).
 
 #![allow(unsafe_code, reason = "the standard library cannot map memory")]
 

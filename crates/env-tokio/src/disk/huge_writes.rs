@@ -1,4 +1,4 @@
-//! Keeps huge direct writes from filling the queue of a device (docs/decisions/0099-real-file-systems.md).
+//! Keeps huge direct writes from filling the queue of a device (docs/internals/storage.md).
 //!
 //! The sync of a small record waits for all that the device has got before. So while there are such
 //! syncs, huge writes go in steps, and share a window.

@@ -2,7 +2,7 @@
 //!
 //! Operations that wait for the disk run on separate threads. Reads and writes of the page cache
 //! run on the calling thread, because they only copy memory and a thread switch would cost more.
-//! [`DiskOptions`] has the limits, and docs/decisions/0003-disk-threads.md has the measurements.
+//! [`DiskOptions`] has the limits, and docs/internals/storage.md has the reasons.
 //!
 //! [`file`] reads and writes, [`sync`] syncs (with group commit), [`reads`] has the threads for
 //! reads, and [`huge_writes`] paces writes. [`buffers`] and [`huge_pages`] provide the buffers, and

@@ -2,7 +2,7 @@
 //!
 //! A file system that is mounted with `discard` tells the device about each freed block, and syncs
 //! wait meanwhile: 300 ms for a segment of 1 GiB on our test machine. So the name is removed at
-//! once, and a thread shortens the file with pauses (docs/decisions/0022-hot-path.md).
+//! once, and a thread shortens the file with pauses (docs/internals/storage.md).
 
 use std::fs::File;
 use std::io;

@@ -11,7 +11,7 @@
 //! 5. size at most `segment.bytes`.
 //!
 //! Compressed batches are decompressed only if necessary: see
-//! `docs/decisions/0002-validate-compressed-batches.md`.
+//! `docs/internals/design-notes.md`.
 //!
 //! The result is one batch that is complete except for base offset and leader epoch, which the log
 //! sets. Usually it is the same memory as the input. The partition then checks epoch, sequence and
@@ -319,7 +319,7 @@ fn check_header(header: &BatchHeader, policy: &ProducePolicy) -> Result<(), Reje
 /// ratio.
 const BELIEVABLE_RATIO: usize = 64;
 
-/// Whether a compressed batch must be decompressed: see decision 2.
+/// Whether a compressed batch must be decompressed: see docs/internals/design-notes.md.
 fn must_inspect(
     header: &BatchHeader,
     policy: &ProducePolicy,

@@ -1,7 +1,7 @@
 //! The thread that looks at the node: for scrapes, verdicts and surveys.
 //!
 //! These walk all partitions and committed offsets. On a thread of the broker, producers would wait
-//! for that (docs/decisions/0076-noisy-neighbours.md).
+//! for that (docs/internals/resource-limits.md).
 
 use env_tokio::TokioSpawner;
 

@@ -11,7 +11,7 @@
 //! | `console` | `/`, its files, and `/api/v1` |
 //! | `aside`, `recent` | the thread that looks at the node, and the results that requests share |
 //!
-//! This file decides who sees the metrics (docs/decisions/0034-monitoring.md). The console has rules of its own.
+//! This file decides who sees the metrics (docs/internals/design-notes.md). The console has rules of its own.
 
 mod message;
 mod port;

@@ -1,4 +1,4 @@
-//! Keeps a node running while nothing reads its log (docs/decisions/0088-slow-surroundings.md).
+//! Keeps a node running while nothing reads its log (docs/internals/resource-limits.md).
 //!
 //! The caller writes a line itself if the pipe has room. So a crash loses no line while the reader
 //! keeps up. Otherwise the line waits for a thread.

@@ -1,4 +1,4 @@
-//! Traces of requests, for a collector of OpenTelemetry (docs/decisions/0045-traces.md).
+//! Traces of requests, for a collector of OpenTelemetry (docs/internals/design-notes.md).
 //!
 //! The broker makes the spans (`broker::monitor::Span`). Only a build with the feature `otlp` can send them.
 

@@ -15,7 +15,7 @@
 //! is not delivered again, and the next record with its key waits. One write is under way at a time, and
 //! carries all changes since the last one.
 //!
-//! Source: KIP-932, KIP-1191, KIP-1206, KIP-1222. Decision 36 lists the differences from Kafka.
+//! Source: KIP-932, KIP-1191, KIP-1206, KIP-1222. See also docs/differences-from-kafka.md.
 
 mod read;
 mod settings;

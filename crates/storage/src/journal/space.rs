@@ -3,7 +3,7 @@
 //! The file has one or more *parts*. Each is a ring and its copy. The positions of one *lap* fill a
 //! ring, and the parts take the laps in turn. All logs must settle before a place is used again, and
 //! each needs about three operations of the disk for that. So the file gets more parts if a round
-//! of many logs takes long (docs/decisions/0090-many-busy-logs.md).
+//! of many logs takes long (docs/internals/storage.md).
 
 use std::collections::VecDeque;
 

@@ -2,7 +2,7 @@
 //!
 //! A log has one entry under way, and gives the next one some microseconds after the answer. By then, the
 //! journal would have begun a group for other logs. So a busy log would get only every second sync
-//! (docs/decisions/0081-cloud-disks.md).
+//! (docs/internals/storage.md).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Records a profile of the program under load, and lets it guide the compiler
-//! (docs/decisions/0059-guided-build.md).
+//! (docs/internals/design-notes.md).
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -61,7 +61,7 @@ impl MisdirectedWrite {
         let sectors = (room - len) / SECTOR + 1;
         let at = rng.below(sectors) * SECTOR + offset % SECTOR;
         // Records that wait for their sync have no proof, so no broker can tell a foreign batch from
-        // one of them (`docs/decisions/0027-batches-need-a-proof.md`).
+        // one of them (`docs/internals/storage.md`).
         let is_unsynced = tree.file(other).is_some_and(|it| it.awaits_sync(at, len));
         if (other == ino && at == offset) || at + len > room || is_unsynced {
             return None;

@@ -1,4 +1,4 @@
-//! The reads of a fetch (docs/decisions/0075-fetches-of-many-partitions.md).
+//! The reads of a fetch (docs/internals/storage.md).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A follower reports a sync while its fetch waits (docs/decisions/0084-followers-fetch-ahead.md).
+//! A follower reports a sync while its fetch waits (docs/internals/replication.md).
 //!
 //! A report is a fetch with the tag `OttlaIsReport`. It reads nothing, and gets no answer.
 

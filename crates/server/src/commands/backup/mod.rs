@@ -1,7 +1,7 @@
 //! `ottla backup`
 //!
 //! A backup is a manifest and the chunks of records that it names. Backups in one location share chunks. The commands
-//! are ordinary clients, so the cluster can be Apache Kafka, too. See `docs/decisions/0038-backups-as-a-client.md`.
+//! are ordinary clients, so the cluster can be Apache Kafka, too. See `docs/internals/design-notes.md`.
 
 mod create;
 mod download;

@@ -1,7 +1,7 @@
 //! `ottla bench`: a load generator for any Kafka broker.
 //!
 //! It often shares a machine with the broker, so it must cost far less. One thread serves all connections, and no work
-//! is done per record (docs/decisions/0040-load-generator-and-scripts.md).
+//! is done per record (docs/internals/design-notes.md).
 //!
 //! | Module | Content |
 //! |---|---|

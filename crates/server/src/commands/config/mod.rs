@@ -25,7 +25,7 @@ use crate::when;
 
 pub(crate) use lint::Linted;
 
-/// There is no command for it: see `docs/decisions/0039-reload-without-the-controller.md`.
+/// There is no command for it: see `docs/internals/design-notes.md`.
 pub(crate) const RELOAD: &str = "A node reads its configuration file again at SIGHUP: `systemctl reload ottla`, or `kill -HUP PID`.";
 
 /// Show, change and explain the settings of topics, brokers and groups.

@@ -1,4 +1,4 @@
-//! The console: an application in the browser, and the API that it uses (docs/decisions/0037-console.md).
+//! The console: an application in the browser, and the API that it uses (docs/internals/design-notes.md).
 //!
 //! The API is a Kafka client of this node's cluster, with the credentials of the browser's user. So the brokers decide
 //! what the user may do, as for any other client.
