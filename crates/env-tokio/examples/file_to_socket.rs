@@ -1,5 +1,5 @@
 //! Compares ways to send a range of a cached file over TCP: read it into a buffer and write that,
-//! `sendfile`, and bytes that are already in memory. The results are in
+//! `sendfile`, and bytes that are already in memory. The conclusion is in
 //! docs/internals/design-notes.md.
 //!
 //! `cargo run --release -p ottla-env-tokio --example file_to_socket [DIR]`

@@ -2,8 +2,8 @@
 //!
 //! A sync is several operations of the device in a row, and each waits for the reads before it. So
 //! while syncs are slow, large reads run one at a time, and on a slow device in
-//! steps. But consumers and followers must
-//! catch up, so this ends when they read too little (docs/internals/storage.md).
+//! steps. But consumers and followers must catch up, so this ends when they read
+//! too little (docs/internals/storage.md).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
