@@ -44,13 +44,20 @@ impl Network for TokioNetwork {
     type Connection = TokioConnection;
     type Listener = TokioListener;
 
-    /// An empty host, `*` or `::` listens on IPv6 and IPv4 (only on IPv4 if the machine has no IPv6). If a name has several
-    /// addresses, the first that works is used.
+    /// An empty host, `*`, `::` or `0.0.0.0` listens on IPv6 and IPv4, as in Java (only on IPv4 if the machine has no
+    /// IPv6). If a name has several addresses, the first that works is used.
     async fn listen(&self, host: &str, port: u16) -> io::Result<TokioListener> {
         let bind = |address| bind(address, self.buffers);
         let host = bare(host);
+        let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
+        // Another listener may have the port for IPv6.
+        if host == "0.0.0.0"
+            && let Ok(mut listener) = bind(everywhere)
+        {
+            listener.local_addr.set_ip(Ipv4Addr::UNSPECIFIED.into());
+            return Ok(listener);
+        }
         if matches!(host, "" | "*" | "::") {
-            let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
             return match bind(everywhere) {
                 Err(error) if no_ipv6(&error) => {
                     bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
@@ -238,17 +245,20 @@ mod tests {
     #[tokio::test]
     async fn a_listener_for_every_address_takes_both_families() {
         let network = TokioNetwork::default();
-        let mut listener = network.listen("", 0).await.unwrap();
-        let port = listener.local_addr().port();
         let mut hosts = vec!["127.0.0.1", "localhost"];
-        if listener.local_addr().is_ipv6() {
+        if network.listen("::1", 0).await.is_ok() {
             hosts.push("[::1]");
         }
-        for host in hosts {
-            let client = network.connect(host, port).await.unwrap();
-            let server = listener.accept().await.unwrap();
-            assert_eq!(client.local_addr(), server.peer_addr());
-            assert_eq!(client.peer_addr(), server.local_addr());
+        for wildcard in ["", "0.0.0.0"] {
+            let mut listener = network.listen(wildcard, 0).await.unwrap();
+            let port = listener.local_addr().port();
+            assert!(wildcard.is_empty() || listener.local_addr().is_ipv4());
+            for host in &hosts {
+                let client = network.connect(host, port).await.unwrap();
+                let server = listener.accept().await.unwrap();
+                assert_eq!(client.local_addr(), server.peer_addr());
+                assert_eq!(client.peer_addr(), server.local_addr());
+            }
         }
     }
 
