@@ -30,12 +30,38 @@ def chart(site):
         nodes += [running.enter_context(pod.start()) for pod in pods[1:]]
         for pod, node in zip(pods, nodes):
             node.until("the node is ready", lambda: pod.probe("readiness") == 200)
-        nodes[2].stop()
-        running.enter_context(pods[2].start()).until("it is ready again", lambda: pods[2].probe("readiness") == 200)
-        site.env |= pods[0].env(pods[0].container) | {"OTTLA_BOOTSTRAP": pods[0].local("localhost:9092")}
+        site.env |= pods[1].env(pods[1].container) | {"OTTLA_BOOTSTRAP": pods[1].local("localhost:9092")}
         site.eventually("ottla cluster health --wait 60s")
         read_back(site, {})
+        update_while_a_node_is_down(site, pods, nodes, running)
+        # `helm uninstall` stops all pods at once.
+        site.eventually("ottla cluster health --wait 60s")
+        for node in nodes:
+            node.process.terminate()
+        assert [node.process.wait(LIMIT) for node in nodes] == [0, 0, 0]
     site.run("ottla serve -X listener.security.protocol.map=CLIENTS:PLAINTEXT,NODES:SASL_SSL", STRICT, 2)
+
+
+def update_while_a_node_is_down(site, pods, nodes, running):
+    """Kubernetes sends SIGTERM to the last pod, whatever the state of the first."""
+
+    def in_sync():
+        [partition] = json.loads(site.run("ottla cluster partitions list greetings --output json --timeout 60s"))
+        return partition["in_sync"]
+
+    assert pods[2].spec["terminationGracePeriodSeconds"] == 86400 + 120
+    nodes[0].stop()
+    nodes[2].process.terminate()
+    nodes[2].until("the node waits", lambda: "does not stop yet, because node 0 is down" in nodes[2].log.read_text())
+    site.run("echo more | ottla produce greetings --timeout 60s")
+    assert nodes[2].process.poll() is None
+    nodes[0] = running.enter_context(pods[0].start())
+    assert nodes[2].process.wait(LIMIT) == 0
+    assert 0 in in_sync()
+    nodes[2] = running.enter_context(pods[2].start())
+    nodes[2].until("the node is ready again", lambda: pods[2].probe("readiness") == 200)
+    site.env["OTTLA_BOOTSTRAP"] = pods[2].local("localhost:9092")
+    assert 2 in in_sync()
 
 
 def check_names_for_strimzis_boards(objects):

@@ -51,6 +51,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.share.delay.ms",
     "ottla.share.not.before.header",
     "ottla.share.order",
+    "ottla.shutdown.wait.ms",
     // Kafka's authorizer reads these.
     "super.users",
     "allow.everyone.if.no.acl.found",

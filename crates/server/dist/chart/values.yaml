@@ -20,7 +20,10 @@ resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 2Gi}
 
-# During an update, a node has this time to catch up before the next one stops.
+# A node that is told to stop goes on serving while another one is down or catching up, for at most this time.
+shutdownWaitSeconds: 86400
+
+# During an update, a node must be ready for this time before the next one stops. Kubernetes before 1.34 ignores it.
 minReadySeconds: 60
 
 # Each node needs a different value of this label. "" lets nodes share a machine.

@@ -45,6 +45,7 @@ use crate::commands::cluster::health::BROKEN;
 
 pub(crate) use self::console::ConsoleConfig;
 pub(crate) use self::port::Port;
+pub(crate) use self::probes::is_behind;
 
 type Monitor = broker::monitor::Monitor<TokioEnv>;
 
@@ -62,6 +63,7 @@ pub(crate) struct Http {
     is_chosen: bool,
     monitor: OnceLock<Arc<Monitor>>,
     is_stopping: AtomicBool,
+    has_caught_up: AtomicBool,
     metrics: Arc<Metrics>,
     scrape: Recent<Bytes>,
     overview: Recent<Arc<Overview>>,
@@ -87,6 +89,7 @@ impl Http {
             is_chosen: matches!(port, Port::Chosen(..)),
             monitor: OnceLock::new(),
             is_stopping: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
             metrics: Arc::new(Metrics::new()),
             scrape: Recent::new(&aside),
             overview: Recent::new(&aside),
@@ -99,8 +102,8 @@ impl Http {
         Ok(Some(http))
     }
 
-    pub fn show(&self, monitor: Monitor) {
-        let monitor = self.monitor.get_or_init(|| Arc::new(monitor));
+    pub fn show(&self, monitor: Arc<Monitor>) {
+        let monitor = self.monitor.get_or_init(|| monitor);
         if let Some(console) = &self.console {
             console.record(self, monitor);
         }
@@ -122,7 +125,10 @@ impl Http {
                 )
             }
             ("/startupz", _) => probes::started(monitor).await,
-            ("/readyz", _) => probes::ready(monitor, is_stopping),
+            ("/readyz", _) => {
+                let has_caught_up = (request.query == "caught-up").then_some(&self.has_caught_up);
+                probes::ready(monitor, is_stopping, has_caught_up)
+            }
             ("/metrics", _) if self.address.ip().is_loopback() && !request.is_local() => {
                 let text = "The metrics have no login. Open them as localhost and without a proxy, or set ottla.http.listener.";
                 Response::text(Status::Forbidden, text)

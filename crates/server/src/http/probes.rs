@@ -3,10 +3,13 @@
 //! The monitor is missing until the node has found its cluster's id and read its metadata log.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::Roles;
 use broker::monitor::ReplicaSample;
+use metadata::PartitionRegistration;
 use serde_json::json;
+use types::BrokerId;
 
 use super::Monitor;
 use super::message::Response;
@@ -46,7 +49,13 @@ pub(super) async fn started(monitor: Option<&Arc<Monitor>>) -> Response {
     }
 }
 
-pub(super) fn ready(monitor: Option<&Arc<Monitor>>, is_stopping: bool) -> Response {
+/// With `has_caught_up`, all replicas of the node must have been in sync once. A later lag does not count, because
+/// all nodes could have one, and then a load balancer would have none left.
+pub(super) fn ready(
+    monitor: Option<&Arc<Monitor>>,
+    is_stopping: bool,
+    has_caught_up: Option<&AtomicBool>,
+) -> Response {
     let Some(monitor) = monitor.filter(|it| it.has_started()) else {
         return failed("the node is starting");
     };
@@ -69,8 +78,25 @@ pub(super) fn ready(monitor: Option<&Arc<Monitor>>, is_stopping: bool) -> Respon
             "the node is drained",
         ),
     ];
-    let first = obstacles.iter().find(|(applies, _)| *applies);
-    first.map_or_else(passed, |(_, reason)| failed(reason))
+    if let Some((_, reason)) = obstacles.iter().find(|(applies, _)| *applies) {
+        return failed(reason);
+    }
+    if let Some(has_caught_up) = has_caught_up.filter(|it| !it.load(Ordering::Relaxed)) {
+        let mut partitions = image.topics().flat_map(|it| it.partitions.values());
+        // Without a leader, there is nothing to catch up with.
+        if partitions.any(|it| it.leader.0 >= 0 && is_behind(it, config.node_id)) {
+            return failed("replicas of the node are catching up");
+        }
+        has_caught_up.store(true, Ordering::Relaxed);
+    }
+    passed()
+}
+
+/// Whether the node has a replica of the partition that is not in sync. One that a move is adding does not count.
+pub(crate) fn is_behind(partition: &PartitionRegistration, node: BrokerId) -> bool {
+    partition.replicas.contains(&node)
+        && !partition.isr.contains(&node)
+        && !partition.adding_replicas.contains(&node)
 }
 
 fn passed() -> Response {

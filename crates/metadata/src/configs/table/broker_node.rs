@@ -15,6 +15,8 @@ keys! {
         "HOST:PORT for metrics, probes and the console, or `off`. If it is not set, the node takes the first free port from 127.0.0.1:9404 on." Implemented;
     hidden "ottla.log.level" String "info" [Any] Low ReadOnly
         "What the node logs: a level, or levels of modules such as info,ottla_broker=debug. The option --log takes precedence. SIGHUP reads it again." Implemented;
+    hidden "ottla.shutdown.wait.ms" Long "0" [AtLeast(0)] Low ClusterWide
+        "For how long a node goes on serving after SIGTERM while another node is down or catching up. With 0, and after SIGINT, it stops at once." Implemented;
     hidden "ottla.flight.recorder.bytes" Long "0" [AtLeast(0)] Low ReadOnly
         "Memory in which the node keeps the newest steps of its replicas, for `ottla sim replay`. It writes them to a file after a failed assertion, when it stops, and at SIGUSR1. 0 switches this off." Implemented;
     hidden "ottla.console.mode" String "on" [OneOf(&["on", "read-only", "off"])] Medium ReadOnly

@@ -10,6 +10,11 @@
 {{ .Values.secret | default .Release.Name | quote }}
 {{- end }}
 
+{{/* `helm upgrade --reuse-values` can lack the value. */}}
+{{- define "ottla.shutdownWait" -}}
+{{ hasKey .Values "shutdownWaitSeconds" | ternary .Values.shutdownWaitSeconds 86400 | int }}
+{{- end }}
+
 {{/* What the containers `format` and `kafka` have in common. */}}
 {{- define "ottla.container" -}}
 image: {{ required "set image to the name under which you have pushed the image" .Values.image | quote }}
@@ -22,7 +27,7 @@ env:
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
   - name: KAFKA_ADVERTISED_LISTENERS
     value: CLIENTS://$(POD).{{ include "ottla.domain" . }}:9092,NODES://$(POD).{{ include "ottla.domain" . }}:9093
-  - name: KAFKA_SASL_JAAS_CONFIG
+  - name: OTTLA_SASL_JAAS_CONFIG
     value: org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="$(NODE_PASSWORD)";
   - name: OTTLA_CONFIG
     value: /etc/ottla/config/server.properties

@@ -20,7 +20,8 @@ spec:
       automountServiceAccountToken: false
       # The node would take variables such as OTTLA_PORT for settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 120
+      # An update stops a pod even if one with a lower number is down. So the node waits for the others after SIGTERM.
+      terminationGracePeriodSeconds: {{ include "ottla.shutdownWait" . | add 120 }}
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       securityContext:
         runAsNonRoot: true
@@ -55,8 +56,9 @@ spec:
             httpGet: {path: /livez, port: 9404}
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 120
           readinessProbe:
-            httpGet: {path: /readyz, port: 9404}
+            httpGet: {path: "/readyz?caught-up", port: 9404}
             timeoutSeconds: 5
             periodSeconds: 5
       volumes:

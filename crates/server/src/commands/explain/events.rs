@@ -120,6 +120,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Keep the retention of the topic above the lag of the group, and above the longest delay of a record. A single offset may only have been the marker of a transaction.";
     "share_state_failed" "The progress of a share group could not be stored, reset or deleted. Records may be delivered again."
         "`ottla cluster health` says whether __share_group_state is available. Repeat a seek or a deletion that has failed.";
+    "shutdown_waits" "The node got SIGTERM, but goes on serving, because another node is down or catching up."
+        "Start the other node. To stop anyway, send SIGINT, or run `ottla config set --all-brokers ottla.shutdown.wait.ms=0`.";
     "snapshot_copy_failed" "The node could not copy the cluster metadata from the active controller. It tries again."
         "If it repeats, check the network and the free space.";
     "stderr_overflow" "The node's stderr was read too slowly, so lines of this log were dropped. They can include audit lines."

@@ -4,15 +4,17 @@ pub(crate) mod configure;
 mod flight;
 mod nodes;
 mod ports;
+mod shutdown;
 
 use std::io::Write;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use broker::Node;
 use broker::config::address;
 use env::{Either, Either3, Env as _, race, race3};
-use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
+use env_tokio::{Runtime, RuntimeOptions, Signal, Signals, Workers};
 
 use storage::StorageError;
 
@@ -121,13 +123,15 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         std::fs::create_dir_all(&data)
             .map_err(StorageError::io(&data))
             .map_err(|error| Failure::storage("cannot create the data directory", error))?;
+        let mut watched = None;
         let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
+            let monitor = watched.insert(Arc::new(monitor));
             flight.follow(monitor.flight_recorder());
             if let Some(exporter) = &exporter {
-                exporter.follow(&monitor);
+                exporter.follow(monitor);
             }
             if let Some(http) = &http {
-                http.show(monitor);
+                http.show(monitor.clone());
             }
         });
         // A node waits here until a majority of the voters runs.
@@ -169,7 +173,16 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
             Err(error) if exit::of(&error).is_none() => {}
             printed => printed?,
         }
-        let stopped = reloader.until_stopped(&mut signals, Some(&node));
+        let stopped = async {
+            let mut next_signal = async || reloader.until_stopped(&mut signals, Some(&node)).await;
+            let signal = next_signal().await;
+            if let (Signal::Terminate, Some(monitor)) = (signal, &watched) {
+                // A supervisor may repeat SIGTERM.
+                let interrupted = async { while next_signal().await == Signal::Terminate {} };
+                race(shutdown::wait_for_others(monitor), interrupted).await;
+            }
+            signal
+        };
         let exit = match race3(stopped, node.failed(), panicked).await {
             Either3::First(signal) => {
                 tracing::info!(?signal, "stopping");
