@@ -12,6 +12,7 @@ from pathlib import Path
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "security")]
 from chart import chart  # noqa: E402
 from compose import compose_one_node, compose_three_nodes  # noqa: E402
+from images import bitnami  # noqa: E402
 from process import STRICT, Node, read_back  # noqa: E402
 from run import Missing  # noqa: E402
 from sandbox import Site  # noqa: E402
@@ -64,7 +65,12 @@ def image(site):
     manifest = json.loads(site.read(blob(json.loads(site.read("index.json"))["manifests"][0])))
     config = json.loads(site.read(blob(manifest["config"])))["config"]
     [layer] = map(blob, manifest["layers"])
-    site.run(f"tar -tvf {layer} .{config['WorkingDir']}", config["User"].replace(":", "/"))
+    for folder in config["WorkingDir"], "/var/lib/kafka/data", "/bitnami/kafka/data":
+        site.run(f"tar -tvf {layer} .{folder}", config["User"].replace(":", "/"))
+    site.run(f"tar -tvf {layer} ./tmp", "drwxrwxrwt")
+    site.run(f"tar -tvf {layer} ./opt/kafka/bin", "-> /usr/bin")
+    site.run(f"tar -tvf {layer} ./usr/bin/kafka-topics.sh", "-> ottla")
+    assert "OTTLA_IMAGE_ROOT=/" in config["Env"]
     site.run(f"mkdir root; tar --no-same-owner -xf {layer} -C root")
     root = site.folder / "root"
     assert (root / "usr/share/doc/ottla/copyright").exists() and not list(root.rglob("*.md")), "the image has licences and no docs"
@@ -75,7 +81,7 @@ def image(site):
         assert loaded.count("=> ") == loaded.count(f"=> {root}"), f"the image lacks a library: {loaded}"
     else:
         assert "(NEEDED)" not in site.run(f"readelf --dynamic root{program}"), "the image lacks its libraries"
-        files = {file.name for file in root.rglob("*") if file.is_file()}
+        files = {file.name for file in root.rglob("*") if file.is_file() and not file.is_symlink()}
         assert files == {"ottla", "copyright", "NOTICE", "NOTICE.crates", "NOTICE.glibc", "LGPL-2.1"}, files
     env = {"KAFKA_LISTENERS": site.ports("PLAINTEXT://localhost:9092")}
     serve(site, [*loader, f"{root}{program}", *args], env, f"root{config['WorkingDir']}")
@@ -111,7 +117,7 @@ def main():
         return results.close()
     shutil.rmtree(OUT, ignore_errors=True)
     subprocess.run(["cargo", "xtask", "dist", "--binary", binary(), "--out", OUT], cwd=ROOT, check=True)
-    for test in archive, package, image, compose_one_node, compose_three_nodes, chart, training:
+    for test in archive, package, image, compose_one_node, compose_three_nodes, bitnami, chart, training:
         try:
             with Site(test.__name__) as site:
                 (site.folder / "out").symlink_to(OUT)

@@ -70,6 +70,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
 
 /// Kafka can change these at runtime. Ottla reads them only at the start.
 const READ_AT_START: &[&str] = &[
+    "config.providers",
     "listener.security.protocol.map",
     "listeners",
     "max.connections",

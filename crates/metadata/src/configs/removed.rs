@@ -5,7 +5,9 @@
 #[must_use]
 pub fn why(name: &str) -> Option<&'static str> {
     Some(match name {
-        name if name.starts_with("zookeeper.") => "Kafka 4 removed ZooKeeper. Remove this key.",
+        name if name.starts_with("zookeeper.") => {
+            "Kafka 4 removed ZooKeeper. Remove this key. Nodes find each other through controller.quorum.voters; without it, each is a cluster by itself."
+        }
         "broker.id.generation.enable" | "reserved.broker.max.id" => {
             "Kafka 4 removed it with ZooKeeper: set node.id."
         }
@@ -55,7 +57,7 @@ mod tests {
             assert!(why.starts_with("Kafka 4 removed ") && why.ends_with('.'));
             assert_eq!(find(Scope::Broker, name), None);
             // The suggested keys exist.
-            for word in why.split([' ', ':', ',']) {
+            for word in why.split([' ', ':', ',', ';']) {
                 let word = word.trim_end_matches('.');
                 if word.matches('.').count() >= 1 && word != "metadata.version" {
                     assert!(find(Scope::Broker, word).is_some(), "{word}");

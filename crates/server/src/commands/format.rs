@@ -147,14 +147,7 @@ pub(crate) fn format(args: &Format) -> Result<Formatted> {
     let formatted = connect::run(None, async |env, _| {
         let mut users = args.credentials.clone();
         if let Some((user, password)) = args.user.as_ref().zip(password.as_ref()) {
-            let random = fresh::<1>(&env)[0].0;
-            users.extend(Hash::ALL.map(|hash| {
-                let salt = Salt::derive(&random, hash, user);
-                (
-                    user.clone(),
-                    Credential::from_password(hash, salt, password),
-                )
-            }));
+            users.extend(credentials(&env, user, password));
         }
         if !before && !users.is_empty() {
             let stored = first_users::store(&dir, &users).map_err(StorageError::io(&dir));
@@ -184,6 +177,18 @@ pub(crate) fn format(args: &Format) -> Result<Formatted> {
         );
     }
     Ok(formatted)
+}
+
+/// A first user's credentials for all SCRAM mechanisms.
+pub(crate) fn credentials(
+    env: &TokioEnv,
+    user: &str,
+    password: &security::Secret,
+) -> Vec<(String, Credential)> {
+    let random = fresh::<1>(env)[0].0;
+    let credential =
+        |hash| Credential::from_password(hash, Salt::derive(&random, hash, user), password);
+    Vec::from(Hash::ALL.map(|hash| (user.to_owned(), credential(hash))))
 }
 
 /// Stores the voters before the ids: a directory with ids and without voters would bootstrap a cluster of one.

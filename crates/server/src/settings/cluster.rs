@@ -6,12 +6,13 @@ use anyhow::{Context as _, Result, bail};
 use broker::{ClusterConfig, ListenerConfig, Roles};
 use types::BrokerId;
 
+use super::security::protocol_of;
 use super::{Settings, machine};
 
 pub(crate) const VOTERS: &str = "controller.quorum.voters";
 pub(crate) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 pub(crate) const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
-const CONTROLLER_LISTENERS: &str = "controller.listener.names";
+pub(super) const CONTROLLER_LISTENERS: &str = "controller.listener.names";
 
 /// # Errors
 /// A value is invalid, or values contradict each other.
@@ -28,8 +29,16 @@ pub(super) fn config(
     if roles != Roles::Controller && for_clients().next().is_none() {
         bail!("listeners: {name} is for controllers; add a listener for clients");
     }
-    let inter_broker_listener =
-        inter_broker_listener(settings)?.filter(|_| roles != Roles::Controller);
+    // Kafka's default is the listener PLAINTEXT, wherever it stands. It replaces no secure one, and not that of the quorum.
+    let is_plain =
+        |name: &str| protocol_of(settings, name).is_ok_and(|it| !it.has_tls && !it.has_sasl);
+    let default = for_clients().find(|it| it.name == "PLAINTEXT").filter(|_| {
+        settings.get(CONTROLLER_LISTENERS).is_some()
+            && for_clients().take(1).all(|first| is_plain(&first.name))
+    });
+    let inter_broker_listener = inter_broker_listener(settings)?
+        .or(default.map(|it| it.name.clone()))
+        .filter(|_| roles != Roles::Controller);
     if let Some(name) = &inter_broker_listener
         && !for_clients().any(|listener| listener.name == *name)
     {

@@ -1,11 +1,15 @@
 //! Settings from environment variables.
 //!
 //! `KAFKA_*` variables are mapped as in Kafka's official container image: without the prefix, in lower case, `___` to
-//! `-`, `__` to `_`, and `_` to `.`. `OTTLA_*` variables are mapped in the same way and take precedence.
+//! `-`, `__` to `_`, and `_` to `.`. Their values have the escapes of a properties file. Bitnami's `KAFKA_CFG_*` count
+//! after them. `OTTLA_*` variables have the same names and no escapes, and take precedence.
 
 use std::ffi::OsString;
 
 use anyhow::{Result, bail};
+use text::properties;
+
+use super::images;
 
 /// Variables of Kafka's image that configure its JVM and scripts.
 const NOT_SETTINGS: &[&str] = &[
@@ -26,6 +30,14 @@ const OPTIONS: &[&str] = &[
     "OTTLA_LOG",
     "OTTLA_LOG_FORMAT",
     "OTTLA_BOOTSTRAP",
+    images::ROOT,
+];
+/// The images take an empty variable for these keys as unset.
+const NEVER_EMPTY: &[&str] = &[
+    "advertised.listeners",
+    "cluster.id",
+    "listeners",
+    "log.dirs",
 ];
 
 /// The variables that are valid UTF-8.
@@ -41,7 +53,7 @@ pub(crate) fn read(
             (Some(name), Some(value)) => read.push((name.to_owned(), value.to_owned())),
             _ => {
                 let name = name.to_string_lossy();
-                if !settings([(name.to_string(), String::new())]).is_empty() {
+                if !settings([(name.to_string(), "?".to_owned())]).is_empty() {
                     bail!("the environment variable {name} is not valid UTF-8");
                 }
             }
@@ -54,7 +66,7 @@ pub(crate) fn read(
 pub(crate) fn settings(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> Vec<(String, String, String)> {
-    let (mut kafka, mut ottla) = (Vec::new(), Vec::new());
+    let (mut bitnami, mut kafka, mut ottla) = (Vec::new(), Vec::new(), Vec::new());
     let mut sorted: Vec<_> = variables.into_iter().collect();
     sorted.sort();
     for (name, value) in sorted {
@@ -68,14 +80,33 @@ pub(crate) fn settings(
         }
         if name == "CLUSTER_ID" {
             kafka.push((name, "cluster.id".to_owned(), value));
+        } else if let Some(key) = name.strip_prefix("KAFKA_CFG_").and_then(key) {
+            // These are parts of the names of listeners.
+            let key = key.replace("sasl.ssl", "sasl_ssl");
+            let key = key.replace("sasl.plaintext", "sasl_plaintext");
+            bitnami.push((name, key, unescape(&value)));
         } else if let Some(key) = name.strip_prefix("KAFKA_").and_then(key) {
-            kafka.push((name, key, value));
+            kafka.push((name, key, unescape(&value)));
         } else if let Some(key) = name.strip_prefix("OTTLA_").and_then(key) {
             ottla.push((name, key, value));
         }
     }
-    kafka.append(&mut ottla);
-    kafka
+    let mut all = [bitnami, kafka].concat();
+    all.retain(|(_, key, value)| !value.is_empty() || !NEVER_EMPTY.contains(&key.as_str()));
+    all.append(&mut ottla);
+    all
+}
+
+/// The images write a value into a properties file as it is. A line break stays, unless a backslash joins the lines.
+pub(super) fn unescape(value: &str) -> String {
+    let mut text = "key=".to_owned();
+    for line in value.lines() {
+        let is_joined = line.bytes().rev().take_while(|it| *it == b'\\').count() % 2 == 1;
+        text.extend([line, if is_joined { "\n" } else { r"\n" }]);
+    }
+    // Kafka would refuse a `\u` without digits.
+    let entry = properties::parse(&text).ok().and_then(|mut it| it.pop());
+    entry.map_or_else(|| value.to_owned(), |it| it.value)
 }
 
 fn key(name: &str) -> Option<String> {

@@ -1,15 +1,19 @@
 //! The configuration of a node, with Kafka's keys.
 //!
-//! Precedence, highest first: `-X key=value`, `OTTLA_*` variables, `KAFKA_*` variables (mapped as Kafka's container image
-//! does), the configuration file, what `ottla format` stored, the default. [`Settings`] keeps all values, so that
+//! Precedence, highest first: `-X key=value`, `OTTLA_*` variables, `KAFKA_*` variables (mapped as Kafka's container images
+//! do), the configuration file, what `ottla format` stored, the default. [`Settings`] keeps all values, so that
 //! `ottla config explain` can show where they come from.
 
 pub(crate) mod cluster;
 pub(crate) mod environment;
+mod images;
 pub(crate) mod machine;
 pub(crate) mod node;
 pub(crate) mod security;
 pub(crate) mod toml_file;
+
+mod providers;
+pub(crate) mod zookeeper;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -120,6 +124,11 @@ impl fmt::Display for Origin {
 pub(crate) struct Settings {
     /// All values of each key. The last one has the highest precedence.
     values: BTreeMap<String, Vec<(Origin, String)>>,
+    is_in_image: bool,
+    /// About variables and mounts that are no keys.
+    warnings: Vec<String>,
+    /// SCRAM users that variables give to a new cluster, with their passwords.
+    pub first_users: Vec<(String, ::security::Secret)>,
 }
 
 impl Settings {
@@ -128,24 +137,33 @@ impl Settings {
         variables: impl IntoIterator<Item = (String, String)>,
         command_line: &[(String, String)],
     ) -> Result<Settings> {
-        let mut settings = Settings::default();
-        if let Some(path) = file {
+        let variables = BTreeMap::from_iter(variables);
+        let mut settings = Settings {
+            is_in_image: variables.contains_key(images::ROOT),
+            ..Settings::default()
+        };
+        let mounted = images::mounted_file(&variables);
+        if let Some(path) = file.or(mounted.as_deref()) {
             for Entry { line, key, value } in read_entries(path)? {
                 settings.add(Origin::File(path.to_path_buf(), line), key, value);
             }
         }
-        for (variable, key, value) in environment::settings(variables) {
+        for (variable, key, value) in environment::settings(variables.clone()) {
             settings.add(Origin::Environment(variable), key, value);
         }
         for (key, value) in command_line {
             settings.add(Origin::CommandLine, key.clone(), value.clone());
         }
+        providers::resolve(&mut settings, &variables)?;
+        images::translate(&mut settings, &variables)?;
         Ok(settings)
     }
 
     /// These settings and what the data directory says.
     pub(crate) fn completed(&self) -> Result<Settings> {
-        self.clone().with_formatted().map_err(exit::configuration)
+        let mut settings = self.clone().with_formatted().map_err(exit::configuration)?;
+        images::add_defaults(&mut settings);
+        Ok(settings)
     }
 
     /// Adds what `ottla format` stored, with the lowest precedence.
@@ -170,8 +188,9 @@ impl Settings {
         Ok(self)
     }
 
-    /// Adds a value that takes precedence over those before it.
-    pub(crate) fn add(&mut self, origin: Origin, key: String, value: String) {
+    /// Adds a value that takes precedence over those before it. As in Kafka, spaces around it do not count.
+    pub(crate) fn add(&mut self, origin: Origin, key: String, mut value: String) {
+        value = value.trim().to_owned();
         self.values.entry(key).or_default().push((origin, value));
     }
 
@@ -202,7 +221,7 @@ impl Settings {
     /// `KAFKA_BROKERS` belong to other programs.
     pub(crate) fn check(&self, lenient: bool) -> Result<Vec<String>> {
         let settings = self.effective();
-        let mut warnings = Vec::new();
+        let mut warnings = self.warnings.clone();
         let mut errors = Vec::new();
         let mut has_unknown = false;
         for problem in validate::file(&settings) {
@@ -242,6 +261,7 @@ impl Settings {
                 errors.join("\n  ")
             );
         }
+        warnings.extend(node::ignored_values(self));
         let without_effect = validate::without_effect(&settings);
         warnings.extend(without_effect.iter().map(|problem| self.describe(problem)));
         Ok(warnings)
@@ -308,6 +328,12 @@ fn read_entries(path: &Path) -> Result<Vec<Entry>> {
         false => Ok(properties::parse(&text::decode_properties(&bytes)?)?),
     };
     parse().with_context(|| format!("the configuration file {}", path.display()))
+}
+
+/// A file with one value, such as a password.
+fn read_text(path: &Path) -> Result<String> {
+    let read = || anyhow::Ok(text::decode(&std::fs::read(path)?)?);
+    read().with_context(|| format!("cannot read {}", path.display()))
 }
 
 #[cfg(test)]

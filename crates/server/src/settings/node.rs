@@ -12,7 +12,7 @@ use security::quota::Rate;
 use types::{BrokerId, ClusterId, Uuid};
 
 use super::machine::{self, Machine};
-use super::{Settings, cluster};
+use super::{Origin, Settings, cluster};
 
 /// Keys that Kafka does not have.
 pub(crate) const OWN_KEYS: &[&str] = &["cluster.id"];
@@ -33,7 +33,8 @@ const OWN_DEFAULTS: &[&str] = &[
 const RECEIVE_BUFFER: &str = "socket.receive.buffer.bytes";
 const SEND_BUFFER: &str = "socket.send.buffer.bytes";
 const DEFAULT_LISTENERS: &str = "PLAINTEXT://localhost:9092";
-const DEFAULT_DIR: &str = "data";
+pub(super) const DEFAULT_DIR: &str = "data";
+const METADATA_DIR: &str = "metadata.log.dir";
 
 /// The broker's configuration. To serve, it also needs [`super::security::configure`].
 ///
@@ -95,7 +96,7 @@ pub(crate) fn broker_config(
         more_log_dirs: log_dirs(settings)?.split_off(1),
         security: broker::SecurityConfig::default(),
         open_mode: match settings.get("ottla.disk.direct") {
-            Some("false") => OpenMode::Buffered,
+            Some(text) if text.eq_ignore_ascii_case("false") => OpenMode::Buffered,
             _ => OpenMode::Direct,
         },
         shards: cores.max(1),
@@ -129,7 +130,7 @@ pub(crate) fn own_default(
     machine: Machine,
 ) -> Option<(String, String)> {
     let is_set = match (key, settings.get(key)) {
-        ("log.dirs", value) => value.or(settings.get("log.dir")).is_some(),
+        ("log.dirs", _) => given_log_dirs(settings).is_some(),
         // Kafka's way to write "no limit".
         ("queued.max.request.bytes", Some(value)) => value.trim() != "-1",
         (_, value) => value.is_some(),
@@ -196,11 +197,7 @@ pub(super) fn log_dir(settings: &Settings) -> Result<PathBuf> {
 
 /// At least one.
 pub(crate) fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
-    let text = settings
-        .get("log.dirs")
-        .or_else(|| settings.get("log.dir"))
-        .unwrap_or(DEFAULT_DIR)
-        .trim();
+    let text = given_log_dirs(settings).unwrap_or(DEFAULT_DIR);
     let mut dirs: Vec<PathBuf> = Vec::new();
     for entry in text.split(',').map(str::trim) {
         if entry.is_empty() {
@@ -218,6 +215,40 @@ pub(crate) fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
     Ok(dirs)
 }
 
+fn given_log_dirs(settings: &Settings) -> Option<&str> {
+    let for_logs = settings.get("log.dirs").or(settings.get("log.dir"));
+    let for_metadata = settings.get(METADATA_DIR).filter(|it| !it.is_empty());
+    // A controller has no other logs.
+    let is_controller = settings.get("process.roles") == Some("controller");
+    match is_controller && settings.origin("log.dirs") != Some(&Origin::CommandLine) {
+        true => for_metadata.or(for_logs),
+        false => for_logs.or(for_metadata),
+    }
+}
+
+/// Warnings about values that other keys leave without effect.
+pub(super) fn ignored_values(settings: &Settings) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(dir) = settings.get(METADATA_DIR).filter(|it| !it.is_empty())
+        && let (Ok(wanted), Ok(first)) = (std::path::absolute(dir), log_dir(settings))
+        && wanted != first
+    {
+        warnings.push(format!(
+            "{METADATA_DIR}={dir} has no effect: the metadata log lies in {}, the first of log.dirs",
+            first.display()
+        ));
+    }
+    let advertised = settings.get("advertised.listeners").map(parse_listeners);
+    if let (Some(Ok(advertised)), Ok(listeners)) = (advertised, listeners(settings)) {
+        let names = advertised.into_iter().map(|(name, ..)| name);
+        let missing = names.filter(|name| listeners.iter().all(|it| it.name != *name));
+        warnings.extend(missing.map(|name| {
+            format!("advertised.listeners has {name}, but nobody can connect to it, because the node has no such listener: add {name} to listeners")
+        }));
+    }
+    warnings
+}
+
 /// A voter listens where the others look for it.
 fn default_listeners(settings: &Settings) -> String {
     let voters = cluster::voters(settings).unwrap_or_default();
@@ -228,7 +259,7 @@ fn default_listeners(settings: &Settings) -> String {
     }
 }
 
-fn node_id(settings: &Settings) -> Result<BrokerId> {
+pub(super) fn node_id(settings: &Settings) -> Result<BrokerId> {
     let text = settings
         .get("node.id")
         .or(settings.get("broker.id"))
@@ -302,7 +333,7 @@ fn connection_rate_max(settings: &Settings) -> Result<Option<Rate>> {
 }
 
 /// Parses `NAME://host:port,...`.
-fn parse_listeners(text: &str) -> Result<Vec<(String, String, u16)>> {
+pub(super) fn parse_listeners(text: &str) -> Result<Vec<(String, String, u16)>> {
     text.split(',')
         .map(|one| {
             let one = one.trim();

@@ -1,5 +1,5 @@
-//! The container image: an OCI layout in a tar file. Its only layer has the program and its
-//! licences. A dynamically linked program also gets the libraries of this machine that it loads.
+//! The container image: an OCI layout in a tar file. Its only layer has the program, its
+//! licences, and the paths that Compose files for Kafka's images use. A dynamically linked program also gets the libraries of this machine that it loads.
 
 use std::fs;
 use std::path::Path;
@@ -11,6 +11,10 @@ use super::{Stage, VERSION};
 
 /// The chart has this id, too.
 const USER: u32 = 65532;
+/// Compose files for Confluent's and Bitnami's images mount their volumes on the last two. A new volume gets their owner.
+const DATA: &str = "./var/lib/ottla ./var/lib/kafka ./bitnami";
+/// Health checks call Kafka's scripts in `PATH`, or in these folders of Apache's and Bitnami's images.
+const KAFKA_HOMES: [&str; 2] = ["opt/kafka", "opt/bitnami/kafka"];
 
 pub(super) fn pack(stage: &Stage) -> Result<String> {
     let tag = format!("localhost/ottla:{VERSION}");
@@ -20,7 +24,7 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
         "os": "linux",
         "config": {
             "User": format!("{USER}:{USER}"),
-            "Env": ["PATH=/usr/bin"],
+            "Env": ["PATH=/usr/bin", "OTTLA_IMAGE_ROOT=/"],
             "Entrypoint": ["/usr/bin/ottla"],
             "Cmd": ["serve"],
             "WorkingDir": "/var/lib/ottla",
@@ -58,7 +62,9 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
 }
 
 fn layer(stage: &Stage) -> Result<Blob> {
-    stage.run("mkdir -p image/var/lib volume/var/lib/ottla")?;
+    stage.run("mkdir -p image/var/lib volume/tmp")?;
+    stage
+        .run("mkdir -p volume/var/lib/ottla volume/var/lib/kafka/data volume/bitnami/kafka/data")?;
     let files = "usr/bin usr/share/doc/ottla -maxdepth 1 -type f ! -name README.md";
     stage.run(&format!("find {files} -exec cp --parents -t image {{}} +"))?;
     if !stage.is_static()? {
@@ -67,9 +73,24 @@ fn layer(stage: &Stage) -> Result<Blob> {
             stage.copy(Path::new(library), &format!("image{library}"))?;
         }
     }
+    link_scripts(stage)?;
     stage.tar(0, "-cf layer -C image .")?;
-    stage.tar(USER, "-rf layer -C volume ./var/lib/ottla")?;
+    stage.tar(0, "--mode=1777 -rf layer -C volume ./tmp")?;
+    stage.tar(USER, &format!("-rf layer -C volume {DATA}"))?;
     Blob::store(stage, "layer", "v1.tar")
+}
+
+fn link_scripts(stage: &Stage) -> Result<()> {
+    // These links lead to the program in the stage.
+    stage.ottla("compat install scripts")?;
+    for name in stage.run("ls scripts")?.lines() {
+        stage.run(&format!("ln -s ottla image/usr/bin/{name}"))?;
+    }
+    for home in KAFKA_HOMES {
+        stage.run(&format!("mkdir -p image/{home}"))?;
+        stage.run(&format!("ln -s /usr/bin image/{home}/bin"))?;
+    }
+    Ok(())
 }
 
 struct Blob {

@@ -22,7 +22,7 @@ keys! {
     "log.dir.failure.timeout.ms" Long "30000" [AtLeast(1)] Low ReadOnly
         "How long a broker stays up when it cannot tell the controller that a directory failed." NoEffect("The broker stays up and keeps trying.");
     "cordoned.log.dirs" List "" [Any] Medium PerBroker
-        "Directories that get no new partitions." Refused(LATER);
+        "Directories that get no new partitions." Refused("Each directory in log.dirs takes new replicas. To retire one, move its replicas with kafka-reassign-partitions, and remove it from log.dirs.");
     "log.segment.bytes" Int "1073741824" [AtLeast(1048576)] High ClusterWide
         "The size at which a log starts a new segment." Implemented;
     "log.roll.ms" Long null [Any] High ClusterWide

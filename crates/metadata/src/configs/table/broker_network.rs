@@ -84,5 +84,5 @@ keys! {
     "controller.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
         "The length of a sample of the quota of topic changes." Implemented;
     hidden "unstable.api.versions.enable" Boolean "false" [Any] High ReadOnly
-        "Whether API versions that may still change are offered." Refused("Ottla offers only versions that will not change.");
+        "Whether API versions that may still change are offered." NoEffect("Ottla offers only versions that will not change.");
 }

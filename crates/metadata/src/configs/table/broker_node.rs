@@ -37,8 +37,8 @@ keys! {
         "A Java class that may refuse new topics." Refused(JVM);
     "alter.config.policy.class.name" Class null [Any] Low ReadOnly
         "A Java class that may refuse changes of configuration." Refused(JVM);
-    "config.providers" List "" [Any] Low ClusterWide
-        "Java classes that look values up elsewhere." Refused(JVM);
+    "config.providers" List "" [Any] Low ReadOnly
+        "The names of the providers that replace placeholders such as ${env:NAME} or ${file:PATH:KEY} in values." Partly("Ottla has Kafka's FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider, for the configuration of a node.");
     "metric.reporters" List "org.apache.kafka.common.metrics.JmxReporter" [Any] Low ClusterWide
         "Java classes that are told of metrics." NoEffect(REPORTERS);
     "metrics.num.samples" Int "2" [AtLeast(1)] Low ReadOnly
@@ -56,5 +56,5 @@ keys! {
     hidden "server.max.startup.time.ms" Long "9223372036854775807" [AtLeast(0)] Medium ReadOnly
         "How long starting may take before it counts as failed." NoEffect("Ottla has no such limit.");
     hidden "unstable.feature.versions.enable" Boolean "false" [Any] High ReadOnly
-        "Whether feature levels that may still change can be finalised." Refused("Ottla finalises only levels that will not change.");
+        "Whether feature levels that may still change can be finalised." NoEffect("Ottla finalises only levels that will not change.");
 }

@@ -30,7 +30,7 @@ keys! {
     hidden "controller.performance.sample.period.ms" Long "60000" [AtLeast(100)] Medium ReadOnly
         "How often the controller logs how it fares." NoEffect(METRICS);
     "metadata.log.dir" String null [Any] High ReadOnly
-        "A directory of its own for the metadata log." Refused("The metadata log lies in the first of log.dirs.");
+        "A directory of its own for the metadata log." Partly("It counts on a node that is only a controller, or has no log.dirs. Otherwise the metadata log lies in the first of log.dirs.");
     "metadata.log.segment.bytes" Int "1073741824" [AtLeast(8388608)] High ReadOnly
         "The size at which the metadata log starts a new segment." NoEffect(METALOG);
     "metadata.log.segment.ms" Long "604800000" [Any] High ReadOnly

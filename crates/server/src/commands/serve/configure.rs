@@ -16,7 +16,7 @@ use crate::http::{ConsoleConfig, Port};
 use crate::logging::{self, LEVEL_KEY};
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, is_loopback};
 use crate::settings::machine::Machine;
-use crate::settings::{Settings, is_stray, node, security};
+use crate::settings::{Settings, is_stray, node, security, zookeeper};
 use crate::traces::TracesConfig;
 
 /// Whether the last reload of this process has failed.
@@ -51,6 +51,7 @@ pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> R
         logging::filter_of(settings)?;
         let machine = Machine::this();
         let mut config = node::broker_config(settings, machine.cores, machine)?;
+        zookeeper::check(settings, &config)?;
         security::configure(settings, &mut config)?;
         for listener in &config.listeners {
             if let Some((host, _)) = &listener.advertised

@@ -20,6 +20,7 @@ use storage::StorageError;
 
 use self::configure::{Checked, Reloader};
 use self::flight::Flight;
+use super::format::credentials;
 use crate::cli::Serve;
 use crate::exit::{self, Exit, Failure};
 use crate::http::{self, Http};
@@ -65,7 +66,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     logging::follow(&settings).map_err(exit::configuration)?;
     Machine::claim_descriptors();
     let Checked {
-        config,
+        mut config,
         http_port,
         console,
         sockets,
@@ -107,6 +108,10 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         ..RuntimeOptions::default()
     };
     let runtime = Runtime::new(&options).context("cannot start the runtime")?;
+    for (user, password) in &settings.first_users {
+        let first_users = &mut config.security.secrets.first_users;
+        first_users.extend(credentials(runtime.env(), user, password));
+    }
     let exporter = traces.map(|it| Exporter::start(it, config.node_id));
     let exporter = exporter.transpose()?;
     let listeners = config.listeners.clone();
