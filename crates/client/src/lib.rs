@@ -31,6 +31,7 @@
 //! | [`producer`] | writes records, also in transactions |
 //! | [`consumer`] | reads records from partitions |
 //! | [`group`] | a consumer that is a member of a group |
+//! | [`share`] | a consumer that takes records from a queue, as a member of a share group |
 //! | [`typed`] | keys and values as Rust types: text, numbers, JSON, or your own format |
 //! | [`offsets`] | finds offsets by position or time |
 //! | [`cluster`] | connections to brokers, and retries |
@@ -42,7 +43,7 @@
 //!
 //! Each connection, producer and group membership has a background task.
 //!
-//! For TLS and SASL, see [`ClientOptions::security`]. Not supported yet: a consumer for share groups.
+//! For TLS and SASL, see [`ClientOptions::security`].
 
 #![warn(missing_docs)]
 
@@ -61,6 +62,7 @@ pub mod offsets;
 mod one_at_a_time;
 mod options;
 pub mod producer;
+pub mod share;
 pub mod typed;
 
 /// For those who know another client.

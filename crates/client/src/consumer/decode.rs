@@ -34,7 +34,7 @@ pub struct ConsumerRecord {
 
 /// The records of one partition in a fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Decoded {
+pub(crate) struct Decoded {
     /// In order, starting at the requested position.
     pub records: Vec<ConsumerRecord>,
     /// The next position and the epoch of the last batch. `None` if there was no whole batch.
@@ -42,7 +42,7 @@ pub(super) struct Decoded {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading<'a> {
+pub(crate) struct Reading<'a> {
     pub at: &'a TopicPartition,
     pub position: Offset,
     /// The aborted transactions in this range. `None` for `read_uncommitted`.
@@ -53,7 +53,7 @@ pub(super) struct Reading<'a> {
 
 /// Reads the records from the position on. Ignores an incomplete batch at the end, which the next
 /// fetch will contain.
-pub(super) fn decode(bytes: Bytes, reading: Reading<'_>) -> Result<Decoded, BatchError> {
+pub(crate) fn decode(bytes: Bytes, reading: Reading<'_>) -> Result<Decoded, BatchError> {
     let mut records = Vec::new();
     let next = visit(bytes, reading, |batch| {
         read_batch(&batch, &reading, &mut records)

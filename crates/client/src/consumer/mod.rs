@@ -24,7 +24,7 @@ use types::{LeaderEpoch, Mono, Offset, mutant};
 use crate::cluster::{Cluster, QUIET_TRIES, Repeat};
 use crate::{ClientOptions, Connection, Error, Metadata, OffsetSpec, Result, TopicPartition};
 
-mod decode;
+pub(crate) mod decode;
 mod options;
 mod peek;
 mod requests;
