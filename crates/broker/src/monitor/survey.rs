@@ -27,6 +27,8 @@ pub struct Survey {
     pub ends: BTreeMap<TopicPartition, i64>,
     /// The records that a group has yet to read in a topic. `None` if that is unknown for one of its partitions.
     pub lags: BTreeMap<(Str, Uuid), Option<i64>>,
+    /// The number of partitions of a topic in which a group has an offset. The lag leaves out the others.
+    pub committed: BTreeMap<(Str, Uuid), usize>,
     /// How many partitions and committed offsets were looked at.
     pub size: usize,
 }
@@ -59,7 +61,9 @@ impl<E: Env> Monitor<E> {
         let starts = self.leaders.edges(&image, read, Edge::Start).await;
         let ends = self.leaders.edges(&image, all, Edge::End).await;
         let mut lags: BTreeMap<_, Option<i64>> = BTreeMap::new();
+        let mut committed = BTreeMap::new();
         for (group, id, progress) in commits {
+            *committed.entry((group.clone(), id.topic_id)).or_default() += 1;
             let lag_from = |offset, start| Some(unread(offset, start, *ends.get(&id)?));
             let lag = match progress {
                 Progress::Committed(at) => starts.get(&id).and_then(|it| lag_from(at, *it)),
@@ -74,6 +78,7 @@ impl<E: Env> Monitor<E> {
             image,
             ends,
             lags,
+            committed,
             size,
         }
     }

@@ -14,22 +14,26 @@ export function totalLag({ lags }) {
 
 export const stateBadge = ({ state }) => html`<${Badge} tone=${state === "Stable" ? "good" : ["Empty", "Dead"].includes(state) ? null : "warn"}>${state}<//>`;
 
-/** A column with a bar for each lag. */
-export function lagColumn(rows, value) {
+export const PARTIAL_LAG = "A lag with + leaves out partitions without a committed offset.";
+
+/** A column with a bar for each lag. `isPartial` tells whether the lag of a row leaves out partitions. */
+export function lagColumn(rows, value, isPartial) {
   const most = rows.reduce((most, it) => Math.max(most, value(it) ?? 0), 0);
-  return { title: "Lag", kind: "number", value, show: (it) => html`${number(value(it))}<${Meter} tone="warn" part=${value(it) / most} />` };
+  return { title: "Lag", kind: "number", value, show: (it) => html`${number(value(it))}${isPartial?.(it) && "+"}<${Meter} tone="warn" part=${value(it) / most} />` };
 }
 
 /** With `topic`, only the groups that read it, and their lag in it. */
 export function GroupTable({ query, topic }) {
   return html`<${Loaded} query=${query}>${(groups) => {
     const rows = topic ? groups.filter((it) => Object.hasOwn(it.lags, topic)) : groups;
+    const lag = topic ? (it) => it.lags[topic] : totalLag;
+    const isPartial = (it) => lag(it) != null && (topic ? it.uncommitted_by_topic[topic] : it.uncommitted) > 0;
     const columns = [
       { title: "Group", kind: "name clipped", value: (it) => it.group },
       { title: "State", value: (it) => it.state, show: stateBadge },
       { title: "Type", kind: "minor", value: (it) => capital(it.group_type) },
       { title: "Topics", kind: "clipped minor", value: (it) => Object.keys(it.lags).sort().join(", ") || null },
-      lagColumn(rows, topic ? (it) => it.lags[topic] : totalLag),
+      lagColumn(rows, lag, isPartial),
     ];
     return html`<${Card}>
       <${Table} label="Groups" filter=${rows.length > 0 && "Filter groups"} columns=${columns} rows=${rows} id=${(it) => it.group}
@@ -37,6 +41,7 @@ export function GroupTable({ query, topic }) {
         empty=${html`<${Empty} icon="groups" title=${topic ? "No group has offsets in this topic" : "No groups yet"}>
           A group appears when its first consumer starts: <code>ottla consume ${topic ?? "orders"} -g billing</code>
         <//>`} />
+      ${rows.some(isPartial) && html`<footer><span>${PARTIAL_LAG}</span></footer>`}
     <//>`;
   }}<//>`;
 }

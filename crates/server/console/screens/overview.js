@@ -6,7 +6,7 @@ import { Card, Empty, Figures, Heading, html, Loaded, Meter, Notice, sentence, S
 import { ChartCard } from "../parts/chart.js";
 import { link } from "../router.js";
 import { useContext } from "../vendor/hooks.js";
-import { totalLag } from "./groups.js";
+import { PARTIAL_LAG, totalLag } from "./groups.js";
 import { OpenListeners } from "./login.js";
 import { NodeTable } from "./nodes.js";
 
@@ -19,7 +19,7 @@ const VERDICTS = {
 export function Overview() {
   const query = useQuery("overview", {}, { every: 2000 });
   const groups = useQuery("groups").data;
-  const lags = groups?.map((it) => [it.group, totalLag(it)]).filter(([, lag]) => lag > 0).sort((a, b) => b[1] - a[1]);
+  const lags = groups?.map((it) => [it.group, totalLag(it), it.uncommitted > 0]).filter(([, lag]) => lag > 0).sort((a, b) => b[1] - a[1]);
   return html`<${Heading} title="Overview" below=${query.data ? `Cluster ${query.data.cluster_id}` : "\u00a0"} />
     <${OpenListeners} session=${useContext(Session)} />
     <${Loaded} query=${query}>${(cluster) => html`
@@ -60,8 +60,8 @@ function Verdict({ status, findings, restart_advice }) {
 
 const Ranking = ({ title, section, of, format, tone, empty }) => html`<${Card} title=${title}>
   ${of?.length === 0 ? html`<${Empty} icon=${section} title=${empty} />` : html`<ul class="inside ranking">
-    ${of?.map(([name, value]) => html`<li key=${name}>
-      <div><a href=${link([section, name])}>${name}</a><span class="quiet">${format(value)}</span></div>
+    ${of?.map(([name, value, isPartial]) => html`<li key=${name}>
+      <div><a href=${link([section, name])}>${name}</a><span class="quiet" title=${isPartial ? PARTIAL_LAG : undefined}>${format(value)}${isPartial && "+"}</span></div>
       <${Meter} part=${value / of[0][1]} tone=${tone} />
     </li>`)}
   </ul>`}

@@ -12,8 +12,9 @@ use protocol::Str;
 use types::Offset;
 
 use super::Selection;
+use super::lag::uncommitted;
 use super::share::SHARE;
-use super::show::{committed, uncommitted};
+use super::show::committed;
 use crate::commands::topic::{find, partitions_of};
 use crate::completion;
 use crate::confirm::Consent;
@@ -221,9 +222,12 @@ pub(super) async fn seek(
         {
             tell!("a partition that has no offset {wanted} gets its start or its end");
         }
-        let topics = rows.iter().map(|it| Str::from(&it.topic)).collect();
+        let set = Vec::from_iter(
+            rows.iter()
+                .map(|it| TopicPartition::new(it.topic.as_str(), it.partition)),
+        );
         if args.topic.is_empty()
-            && let count @ 1.. = uncommitted(admin, topics, rows.len()).await
+            && let count @ 1.. = uncommitted(admin, &set, &[]).await
         {
             let count = counted(count, "partition");
             tell!(

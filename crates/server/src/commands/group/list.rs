@@ -8,18 +8,23 @@ use client::{Admin, Isolation, TopicPartition};
 use env::{Clock as _, Either, Env as _, race};
 use env_tokio::TokioEnv;
 use protocol::Str;
-use types::ErrorCode;
+use types::{ErrorCode, Mono};
 
+use super::lag::{Lag, PartitionCounts};
 use super::share::SHARE;
 use super::show;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, printable, rows, some, tell};
 use crate::range::{self, Ends, Found};
 
-/// Committed offsets get this part of the command's time, so that a slow coordinator does not fail the list.
+/// Committed offsets and members get this part of the command's time, so that a slow coordinator does not fail the list.
 const TIMEOUT_PARTS: u32 = 3;
+/// The state of a group without members.
+const EMPTY: &str = "Empty";
 
 /// List groups with their lag.
+///
+/// A lag with `+` leaves out partitions without a committed offset.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -48,9 +53,11 @@ rows! {
         /// State of the group.
         state: String => "STATE",
         /// Total lag of the partitions with a committed offset; null if there are none, or if it is not known.
-        lag: Option<i64> => "LAG",
+        lag: Option<Lag> => "LAG",
         /// Protocol type: `consumer` for consumers.
         protocol: String => "PROTOCOL",
+        /// Number of partitions of the group's topics that the lag leaves out, because they have no committed offset.
+        uncommitted: Option<usize>,
     }
 }
 
@@ -62,7 +69,12 @@ pub(super) async fn run(
 ) -> Result<Exit> {
     let mut rows = groups(admin, states, types).await?;
     // Before the ends, so that no lag is too low.
-    let positions = positions(admin, &rows).await;
+    let cluster = admin.cluster();
+    let deadline = cluster
+        .now()
+        .after(cluster.options().timeout / TIMEOUT_PARTS);
+    let positions = positions(admin, &rows, deadline).await;
+    let uncommitted = uncommitted(admin, &rows, &positions, deadline).await;
     let read = positions.values().flat_map(|it| match it {
         Position::Committed(offsets) => offsets.as_slice(),
         Position::Unfinished(_) => &[],
@@ -71,12 +83,30 @@ pub(super) async fn run(
     let ends = range::ends_of_each(admin, &read, Isolation::ReadUncommitted).await;
     let mut unknown = Vec::new();
     for row in &mut rows {
+        row.uncommitted = uncommitted.get(&row.group).copied();
+        let is_partial = row.uncommitted > Some(0);
         match positions.get(&row.group).and_then(|it| it.lags(&ends)) {
-            Some(lags) => row.lag = lags.into_iter().reduce(i64::saturating_add),
+            Some(lags) => {
+                let records = lags.into_iter().reduce(i64::saturating_add);
+                row.lag = records.map(|records| Lag {
+                    records,
+                    is_partial,
+                });
+            }
             None => unknown.push(printable(&row.group).to_string()),
         }
     }
     output::list(output, &rows)?;
+    if output.is_text()
+        && rows
+            .iter()
+            .any(|it| it.lag.is_some_and(|lag| lag.is_partial))
+    {
+        tell!(
+            "{}; `ottla group describe GROUP` tells how many",
+            Lag::LEGEND
+        );
+    }
     if !unknown.is_empty() {
         tell!(
             "the lag of {} is not known: `ottla group describe GROUP` says why, and `--timeout 60s` waits longer",
@@ -105,6 +135,7 @@ pub(crate) async fn groups(
             state: group.group_state.to_string(),
             lag: None,
             protocol: group.protocol_type.to_string(),
+            uncommitted: None,
         })
         .collect();
     Ok(rows)
@@ -114,19 +145,16 @@ pub(crate) async fn groups(
 enum Position {
     Committed(Vec<(TopicPartition, i64)>),
     /// The coordinator of a share group tells the lags itself.
-    Unfinished(Vec<Option<i64>>),
+    Unfinished(Vec<(TopicPartition, Option<i64>)>),
 }
 
 /// Leaves out the groups whose offsets are refused or late.
 async fn positions(
     admin: &mut Admin<TokioEnv>,
     groups: &[ListedGroup],
+    deadline: Mono,
 ) -> BTreeMap<String, Position> {
-    let cluster = admin.cluster();
-    let clock = *cluster.env().clock();
-    let deadline = clock
-        .mono()
-        .after(cluster.options().timeout / TIMEOUT_PARTS);
+    let clock = *admin.cluster().env().clock();
     let mut found = BTreeMap::new();
     for group in groups {
         match race(Position::of(admin, group), clock.sleep_until(deadline)).await {
@@ -139,23 +167,68 @@ async fn positions(
     found
 }
 
+/// How many partitions the lag of each group leaves out. If its members are not described in time, only the topics
+/// with offsets count.
+async fn uncommitted(
+    admin: &mut Admin<TokioEnv>,
+    groups: &[ListedGroup],
+    positions: &BTreeMap<String, Position>,
+    deadline: Mono,
+) -> BTreeMap<String, usize> {
+    let committed = positions.values().flat_map(Position::partitions);
+    let mut topics: BTreeSet<Str> = committed.map(|at| at.topic.clone()).collect();
+    let mut assigned = BTreeMap::new();
+    let clock = *admin.cluster().env().clock();
+    for group in groups.iter().filter(|it| it.state != EMPTY) {
+        let ids = [Str::from(&group.group)];
+        let Either::First(mut found) =
+            race(admin.describe_groups(&ids), clock.sleep_until(deadline)).await
+        else {
+            break;
+        };
+        if let Some((_, Ok(found))) = found.pop() {
+            let partitions = Vec::from_iter(found.members.into_iter().flat_map(|it| it.assignment));
+            topics.extend(partitions.iter().map(|at| at.topic.clone()));
+            assigned.insert(&group.group, partitions);
+        }
+    }
+    let counts = PartitionCounts::of(admin, topics).await;
+    let of_group = |(id, position): (&String, &Position)| {
+        let assigned = assigned.get(id).into_iter().flatten();
+        (
+            id.clone(),
+            counts.uncommitted(position.partitions(), assigned),
+        )
+    };
+    positions.iter().map(of_group).collect()
+}
+
 impl Position {
     async fn of(admin: &mut Admin<TokioEnv>, group: &ListedGroup) -> Result<Position> {
         let id = Str::from(&group.group);
         if group.group_type == SHARE {
-            let offsets = show::share_offsets(admin, &id).await?.into_values();
-            let started = offsets.filter(|it| it.start.is_some());
-            return Ok(Position::Unfinished(started.map(|it| it.lag).collect()));
+            let offsets = show::share_offsets(admin, &id).await?.into_iter();
+            let started = offsets.filter(|(_, it)| it.start.is_some());
+            return Ok(Position::Unfinished(
+                started.map(|(at, it)| (at, it.lag)).collect(),
+            ));
         }
         let offsets = show::committed(admin, &id, false).await?.into_iter();
         let offsets = offsets.map(|(at, it)| (at, it.offset.0));
         Ok(Position::Committed(offsets.collect()))
     }
 
+    fn partitions(&self) -> Vec<&TopicPartition> {
+        match self {
+            Position::Committed(offsets) => offsets.iter().map(|(at, _)| at).collect(),
+            Position::Unfinished(lags) => lags.iter().map(|(at, _)| at).collect(),
+        }
+    }
+
     /// `None` if the lag of a partition is not known.
     fn lags(&self, ends: &Found<Ends>) -> Option<Vec<i64>> {
         let offsets = match self {
-            Position::Unfinished(lags) => return lags.iter().copied().collect(),
+            Position::Unfinished(lags) => return lags.iter().map(|(_, lag)| *lag).collect(),
             Position::Committed(offsets) => offsets.iter(),
         };
         // The offsets of a deleted topic stay for a while.

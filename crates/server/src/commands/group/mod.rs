@@ -1,6 +1,7 @@
 //! `ottla group`
 
 pub(crate) mod change;
+pub(crate) mod lag;
 pub(crate) mod list;
 pub(crate) mod share;
 pub(crate) mod show;

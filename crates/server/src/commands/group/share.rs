@@ -182,7 +182,7 @@ pub(super) async fn run(
     }
 }
 
-pub(super) fn require_share(group: &GroupDescription) -> Result<(), Failure> {
+pub(crate) fn require_share(group: &GroupDescription) -> Result<(), Failure> {
     if group.group_type == SHARE {
         return Ok(());
     }

@@ -11,8 +11,8 @@ use env_tokio::TokioEnv;
 use protocol::Str;
 use types::ErrorCode;
 
-use super::list;
 use super::share::SHARE;
+use super::{lag, list};
 use crate::commands::topic::nearest;
 use crate::completion;
 use crate::exit::{Exit, Failure, Tally};
@@ -122,9 +122,7 @@ pub(super) async fn describe(
     let text: Vec<String> = described.iter().map(|group| text(group, output)).collect();
     output::list_as(output, &described, &text.join("\n"))?;
     for group in described.iter().filter(|_| output.is_text()) {
-        let committed = group.partitions.iter().filter(|it| it.committed.is_some());
-        let topics = group.partitions.iter().map(|it| Str::from(&it.topic));
-        if let count @ 1.. = uncommitted(admin, topics.collect(), committed.count()).await {
+        if let count @ 1.. = uncommitted(admin, group).await {
             tell!(
                 "the lag of group {} leaves out {} without a committed offset; `ottla topic offsets` shows their records",
                 output::printable(&group.group),
@@ -140,22 +138,12 @@ pub(super) async fn describe(
     Ok(tally.exit())
 }
 
-/// How many partitions of these topics have no committed offset, if `committed` of them have one.
-pub(crate) async fn uncommitted(
-    admin: &mut Admin<TokioEnv>,
-    topics: BTreeSet<Str>,
-    committed: usize,
-) -> usize {
-    if topics.is_empty() {
-        return 0;
-    }
-    let found = admin
-        .describe_topics(&Vec::from_iter(topics))
-        .await
-        .unwrap_or_default();
-    let found = found.iter().filter_map(|(_, it)| it.as_ref().ok());
-    let all: usize = found.map(|it| it.partitions.len()).sum();
-    all.saturating_sub(committed)
+/// How many partitions of the group's topics have no committed offset.
+pub(crate) async fn uncommitted(admin: &mut Admin<TokioEnv>, group: &DescribedGroup) -> usize {
+    let at = |it: &GroupPartition| TopicPartition::new(it.topic.as_str(), it.partition);
+    let all = Vec::from_iter(group.partitions.iter().map(at));
+    let committed = group.partitions.iter().filter(|it| it.committed.is_some());
+    lag::uncommitted(admin, &Vec::from_iter(committed.map(at)), &all).await
 }
 
 /// Names the group that is most similar to one that does not exist.

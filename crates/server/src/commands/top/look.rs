@@ -13,6 +13,7 @@ use types::Mono;
 
 use crate::commands::cluster::findings::Findings;
 use crate::commands::cluster::{NodeRow, nodes};
+use crate::commands::group::lag::PartitionCounts;
 use crate::exit::Failure;
 use crate::range::{self, Ends};
 
@@ -22,6 +23,7 @@ pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 pub(super) struct Look {
     pub at: Mono,
     pub nodes: Vec<NodeRow>,
+    pub partition_counts: PartitionCounts,
     pub leaders: BTreeMap<TopicPartition, i32>,
     pub ends: BTreeMap<TopicPartition, Ends>,
     pub groups: BTreeMap<Str, Group>,
@@ -51,6 +53,7 @@ impl Look {
             ..Look::default()
         };
         for topic in &topics {
+            (look.partition_counts.0).insert(topic.name.clone(), topic.partitions.len());
             for (index, partition) in &topic.partitions {
                 if partition.leader < 0 {
                     look.missing

@@ -14,6 +14,7 @@ use client::Admin;
 use env::{Clock, Env as _};
 
 use self::look::Look;
+use crate::commands::group::lag::Lag;
 use crate::connect::{self, Connect};
 use crate::exit::Exit;
 use crate::output::{self, Output, Row, table, tell};
@@ -29,7 +30,7 @@ const THROTTLED_UNKNOWN: &str = "throttled clients are not shown: that needs bro
 /// Each broker names up to 20 of those, to users with the permission DescribeConfigs on the cluster.
 ///
 /// Rates are differences of offsets, so they include the markers of transactions. The rate of a group changes only when
-/// it commits. LAG leaves out partitions without a committed offset. LEADS leaves out the partitions of
+/// it commits. A LAG with `+` leaves out partitions without a committed offset. LEADS leaves out the partitions of
 /// internal topics.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -90,6 +91,13 @@ fn print(output: Output, activity: &Activity, redraws: bool) -> Result<()> {
         Some(clients) => section(output, clients, "no client is throttled"),
         None => format!("{THROTTLED_UNKNOWN}\n\n"),
     };
+    let lags = activity.groups.iter().map(|it| it.lag);
+    if lags
+        .chain(activity.consumers.iter().map(|it| it.lag))
+        .any(|it| it.is_partial)
+    {
+        text += &format!("{}\n", Lag::LEGEND);
+    }
     if let Some(missing) = &activity.missing {
         text += &format!("incomplete: {}\n", output::printable(missing));
     }

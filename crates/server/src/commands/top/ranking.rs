@@ -6,6 +6,7 @@ use client::TopicPartition;
 use metadata::names::is_internal;
 
 use super::look::{Group, Look};
+use crate::commands::group::lag::Lag;
 use crate::output::rows;
 
 rows! {
@@ -59,7 +60,9 @@ rows! {
         /// How fast its committed offsets advance.
         records_per_second: i64 => "RECORDS/S",
         /// Records that it has yet to read, or to finish.
-        lag: i64 => "LAG",
+        lag: Lag => "LAG",
+        /// Number of partitions of its topics that the lag leaves out, because they have no committed offset.
+        uncommitted: usize,
     }
     /// A member of a group.
     struct LaggingConsumer {
@@ -70,7 +73,9 @@ rows! {
         /// Name of the group.
         group: String => "GROUP",
         /// The lag of its partitions.
-        lag: i64 => "LAG",
+        lag: Lag => "LAG",
+        /// Number of its partitions that the lag leaves out, because they have no committed offset.
+        uncommitted: usize,
     }
     /// A client that a quota has made wait in the last 10 seconds.
     struct WaitingClient {
@@ -120,22 +125,40 @@ impl Activity {
                 each.map(|(at, from)| distance(Some(from), group.committed.get(at)))
                     .fold(0, i64::saturating_add)
             };
+            let assigned = group.members.iter().flat_map(|it| &it.assignment);
+            let uncommitted = now
+                .partition_counts
+                .uncommitted(group.committed.keys(), assigned);
             LaggingGroup {
                 group: id.to_string(),
                 state: group.state.to_string(),
                 members: group.members.len(),
                 records_per_second: rate(before.groups.get(id).map_or(0, advance)),
-                lag: now.lag(group, group.committed.keys()),
+                lag: Lag {
+                    records: now.lag(group, group.committed.keys()),
+                    is_partial: uncommitted > 0,
+                },
+                uncommitted,
             }
         });
         // The members of a share group share their partitions, so none has a lag of its own.
         let exclusive = now.groups.iter().filter(|(_, it)| it.unfinished.is_none());
         let consumers = exclusive.flat_map(|(id, group)| {
-            group.members.iter().map(|member| LaggingConsumer {
-                client: member.client_id.to_string(),
-                host: member.host.to_string(),
-                group: id.to_string(),
-                lag: now.lag(group, &member.assignment),
+            group.members.iter().map(|member| {
+                let assigned = member.assignment.iter();
+                let uncommitted = assigned
+                    .filter(|at| !group.committed.contains_key(at))
+                    .count();
+                LaggingConsumer {
+                    client: member.client_id.to_string(),
+                    host: member.host.to_string(),
+                    group: id.to_string(),
+                    lag: Lag {
+                        records: now.lag(group, &member.assignment),
+                        is_partial: uncommitted > 0,
+                    },
+                    uncommitted,
+                }
             })
         });
         let throttled = now.throttled.as_ref().map(|all| {
@@ -155,8 +178,10 @@ impl Activity {
                 partitions.filter(|it| it.records_per_second > 0),
                 |it| it.records_per_second,
             ),
-            groups: highest(rows, groups, |it| it.lag),
-            consumers: highest(rows, consumers.filter(|it| it.lag > 0), |it| it.lag),
+            groups: highest(rows, groups, |it| it.lag.records),
+            consumers: highest(rows, consumers.filter(|it| it.lag.records > 0), |it| {
+                it.lag.records
+            }),
             throttled,
             missing: now.missing.clone(),
         }
@@ -202,7 +227,11 @@ mod tests {
     #[test]
     fn deleted_and_finished_records_are_no_lag() {
         let first = |value| [(TopicPartition::new("orders", 0), value)].into();
-        let lag = |now: &Look| Activity::between(&look(0, &[], &[]), now, 5).groups[0].lag;
+        let lag = |now: &Look| {
+            Activity::between(&look(0, &[], &[]), now, 5).groups[0]
+                .lag
+                .records
+        };
         let mut now = look(1000, &[100], &[10]);
         now.ends.values_mut().for_each(|it| it.start = 70);
         assert_eq!(lag(&now), 30);
@@ -224,6 +253,9 @@ mod tests {
             .map(|it| (it.partition, it.records_per_second))
             .collect();
         assert_eq!(rates, [(1, 50), (0, 10)]);
-        assert_eq!((groups[0].records_per_second, groups[0].lag), (10, 120));
+        assert_eq!(
+            (groups[0].records_per_second, groups[0].lag.records),
+            (10, 120)
+        );
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct Recorded {
     /// The same of the last survey. They are complete even if there are too many for a series each.
     pub last_rates: BTreeMap<Uuid, f64>,
     pub last_lags: BTreeMap<(Str, Uuid), Option<i64>>,
+    /// By group and topic: the number of partitions with a committed offset.
+    pub last_committed: BTreeMap<(Str, Uuid), usize>,
     /// The times of all surveys, each with the sum of the rates of topics that are not internal.
     pub total: Series,
     last: Option<(Instant, Arc<Image>, BTreeMap<TopicPartition, i64>)>,
@@ -81,7 +83,11 @@ impl History {
 impl Recorded {
     fn add(&mut self, now_ms: i64, survey: Survey) {
         let Survey {
-            image, ends, lags, ..
+            image,
+            ends,
+            lags,
+            committed,
+            ..
         } = survey;
         self.last_rates.clear();
         if let Some((then, old, before)) = &self.last {
@@ -126,7 +132,7 @@ impl Recorded {
                     .add(now_ms, *lag as f64);
             }
         }
-        self.last_lags = lags;
+        (self.last_lags, self.last_committed) = (lags, committed);
     }
 }
 

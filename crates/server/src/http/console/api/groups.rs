@@ -7,7 +7,7 @@ use client::{Admin, Repeat, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::{FindCoordinatorRequest, Str};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use types::{ErrorCode, Offset, Uuid};
 
 use super::{Answer, Call};
@@ -20,7 +20,7 @@ use crate::http::console::problem::{Attempt as _, Problem};
 pub(super) async fn list(call: Call<'_>) -> Answer {
     let groups = list::groups(call.admin, &[], &[]).await?;
     let topics = topic::list(call.admin).await?;
-    let names: BTreeMap<_, _> = topics.iter().map(|it| (it.id, it.name.as_str())).collect();
+    let topics: BTreeMap<_, _> = topics.iter().map(|it| (it.id, it)).collect();
     // The right to describe the cluster lists all groups, but does not show their offsets.
     let hidden = hidden_groups(call.admin, &groups).await?;
     let history = call.node.history.read().await;
@@ -31,10 +31,21 @@ pub(super) async fn list(call: Call<'_>) -> Answer {
             .range((id.clone(), Uuid::ZERO)..)
             .take_while(|(key, _)| key.0 == id);
         let lags = lags.filter(|_| !hidden.contains(&id));
-        let lags = lags
-            .filter_map(|((_, topic), lag)| Some(((*names.get(topic)?).to_owned(), json!(lag))));
+        let (mut by_topic, mut uncommitted) = (BTreeMap::new(), BTreeMap::new());
+        for (key, lag) in lags {
+            if let Some(topic) = topics.get(&key.1) {
+                let committed = history.last_committed.get(key).copied().unwrap_or(0);
+                by_topic.insert(topic.name.as_str(), lag);
+                uncommitted.insert(
+                    topic.name.as_str(),
+                    topic.partitions.len().saturating_sub(committed),
+                );
+            }
+        }
         let mut row = json!(group);
-        row["lags"] = Value::Object(lags.collect());
+        row["lags"] = json!(by_topic);
+        row["uncommitted"] = json!(uncommitted.values().sum::<usize>());
+        row["uncommitted_by_topic"] = json!(uncommitted);
         row
     });
     Ok(rows.collect())
@@ -71,17 +82,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     // A partition that does not answer has no lag in its row.
     let group = show::describe_one(call.admin, &description, &mut Tally::quiet()).await?;
     let mut answer = json!(group);
-    let topics = group
-        .partitions
-        .iter()
-        .map(|it| Str::from(&it.topic))
-        .collect();
-    let committed = group
-        .partitions
-        .iter()
-        .filter(|it| it.committed.is_some())
-        .count();
-    answer["uncommitted"] = json!(show::uncommitted(call.admin, topics, committed).await);
+    answer["uncommitted"] = json!(show::uncommitted(call.admin, &group).await);
     if group.group_type == share::SHARE {
         let begun = group.partitions.iter().filter(|it| it.committed.is_some());
         let begun: Vec<_> = begun
