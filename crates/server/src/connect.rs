@@ -201,7 +201,8 @@ impl Deadline {
             .await;
     }
 
-    async fn suspended<T>(&self, work: impl Future<Output = T>) -> T {
+    /// Waits for work that has limits of its own. Afterwards the command has its whole time again.
+    pub(crate) async fn suspended<T>(&self, work: impl Future<Output = T>) -> T {
         self.until.send_replace(None);
         let result = work.await;
         let until = self.limit.map(|limit| self.clock.mono().after(limit));

@@ -21,6 +21,7 @@ mod connect;
 mod exit;
 mod formats;
 mod http;
+mod internal_topics;
 mod logging;
 mod output;
 mod progress;

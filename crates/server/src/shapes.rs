@@ -5,10 +5,9 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, backup, bench, check, cluster, compat, config, doctor, explain, format, group, log,
-    produce, quota, serve, top, topic, txn, user, version,
+    acl, backup, bench, check, cluster, compat, config, consume, doctor, explain, format, group,
+    log, produce, quota, serve, top, topic, txn, user, version,
 };
-use crate::formats::json::JsonRecord;
 use crate::output::Shape;
 
 /// The schema of a command, named by its words. `None` if the command prints no JSON.
@@ -23,6 +22,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["topic", "delete"] => Vec::<topic::Deleted>::shape(),
         ["topic", "add-partitions"] => Vec::<topic::Grown>::shape(),
         ["topic", "trim"] => Vec::<topic::Trimmed>::shape(),
+        ["topic", "redrive"] => Vec::<topic::Redriven>::shape(),
         ["topic", "offsets"] => Vec::<topic::Offsets>::shape(),
         ["group", "list"] | ["group", "share", "list"] => Vec::<group::ListedGroup>::shape(),
         ["group", "describe"] => Vec::<group::DescribedGroup>::shape(),
@@ -38,7 +38,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["txn", "abort"] => Vec::<txn::Aborted>::shape(),
         ["top"] => top::Activity::shape(),
         ["produce"] => produce::Produced::shape(),
-        ["consume"] => JsonRecord::shape(),
+        ["consume"] => consume::PrintedRecord::shape(),
         ["cluster", "info"] => cluster::ClusterInfo::shape(),
         ["cluster", "health"] => cluster::Health::shape(),
         ["cluster", "nodes"] => Vec::<cluster::NodeRow>::shape(),

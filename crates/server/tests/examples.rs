@@ -33,6 +33,8 @@ for group in billing shipping; do
     ottla group seek $group --to +10 --topic orders --topic payments --yes
 done
 ottla group share seek workers --to start --topic orders --yes
+ottla topic create dlq.orders
+ottla produce dlq.orders -H __dlq.errors.topic:orders -H __dlq.errors.partition:0 <<< failed
 ottla backup create backups --topic orders
 for run in before after; do
     ottla bench produce --duration 100ms --rate 100 --output json > $run.json

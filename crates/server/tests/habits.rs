@@ -441,3 +441,85 @@ fn a_lag_says_which_partitions_it_leaves_out() {
     let described = node.ask(&["group", "describe", "g"]);
     assert_error(&described, 0, &["leaves out 2 partitions"]);
 }
+
+#[test]
+fn lists_mark_a_lag_that_leaves_out_partitions() {
+    let node = node_with_topics();
+    for (group, topic) in [("part", "orders:0"), ("whole", "payments")] {
+        node.ask(&["group", "seek", group, "--to", "end", "-t", topic, "-y"])
+            .expect(0);
+    }
+    let fields = |groups: &Value| {
+        [0, 1].map(|it| format!("{} {}", groups[it]["lag"], groups[it]["uncommitted"]))
+    };
+    assert_eq!(
+        fields(&node.ask(&["group", "list", "--output", "json"]).json()),
+        ["0 2", "0 0"]
+    );
+    let top = ["top", "-n", "1", "--interval", "10ms"];
+    let activity = node.ask(&[&top[..], &["--output", "json"]].concat()).json();
+    assert_eq!(fields(&activity["groups"]), ["0 2", "0 0"]);
+    for ran in [node.ask(&["group", "list"]), node.ask(&top)] {
+        let is_marked = |group| {
+            let line = ran.stdout.lines().find(|it| it.starts_with(group)).unwrap();
+            line.split(' ').any(|it| it == "0+")
+        };
+        assert_eq!(["part", "whole"].map(is_marked), [true, false]);
+        assert!((ran.stdout + &ran.stderr).contains("a lag with + leaves out"));
+    }
+}
+
+#[test]
+fn internal_topics_are_decoded_and_keep_their_raw_bytes() {
+    let node = node_with_topics();
+    let ask = |words: &str| node.ask(&Vec::from_iter(words.split(' '))).expect(0);
+    let lines =
+        |words: &str| Vec::from_iter(ask(words).lines().map(|it| it.parse::<Value>().unwrap()));
+    ask("consume payments -g billing --until-end");
+    ask("group delete billing -y");
+    ask("group share seek workers --to 1 -t payments -y");
+    node.ask_with(&["produce", "payments", "--txn", "import"], b"5\n")
+        .expect(0);
+
+    let all = lines("consume __consumer_offsets --until-end");
+    assert!(
+        all.iter().all(|it| it["key"]["type"].is_string()),
+        "{all:?}"
+    );
+    let member = all
+        .iter()
+        .map(|it| &it["value"]["members"][0]["client_id"])
+        .find(|it| !it.is_null());
+    assert_eq!(member.unwrap(), "ottla-cli");
+    let commits =
+        r#"consume __consumer_offsets --until-end --filter .decoded.key.type=="OffsetCommit""#;
+    let offsets = lines(commits)
+        .into_iter()
+        .map(|it| it["value"]["offset"].as_i64());
+    assert_eq!(Vec::from_iter(offsets), [Some(1), None]);
+    let key = "\0\u{1}\0\u{7}billing\0\u{8}payments\0\0\0\0";
+    assert_eq!(ask(&format!("{commits} -n 1 -f %k")), key);
+    let record = &lines(&format!("{commits} -f json"))[0];
+    assert_eq!(
+        (&record["key"], &record["decoded"]["key"]["group"]),
+        (&key.into(), &"billing".into())
+    );
+
+    let transaction = lines("consume __transaction_state --until-end");
+    let ongoing = transaction
+        .iter()
+        .find(|it| it["value"]["transaction_status"] == "Ongoing")
+        .unwrap();
+    assert_eq!(ongoing["key"]["transactional_id"], "import");
+    assert_eq!(
+        ongoing["value"]["transaction_partitions"][0]["topic"],
+        "payments"
+    );
+    let state = lines("consume __share_group_state --until-end")
+        .pop()
+        .unwrap();
+    assert_eq!(
+        (&state["key"]["group_id"], &state["value"]["start_offset"]),
+        (&"workers".into(), &1.into())
+    );
+}

@@ -8,6 +8,7 @@
 )]
 
 mod common;
+mod queues;
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};

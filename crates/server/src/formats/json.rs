@@ -92,6 +92,8 @@ pub(crate) fn parse(line: &[u8]) -> Result<ProducerRecord, String> {
         "value",
         "value_base64",
         "headers",
+        "delivery_count",
+        "decoded",
     ];
     if let Some(unknown) = object.keys().find(|key| !KNOWN.contains(&key.as_str())) {
         return Err(format!(

@@ -9,7 +9,7 @@ use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::{Compiler, Ctx, ValT as _, Vars, unwrap_valr};
 use jaq_json::{Val, read};
 
-use crate::formats::json;
+use super::PrintedRecord;
 
 pub(crate) const HELP: &str = "\
 Filters (--filter) are jq expressions over the fields of a record in JSON:
@@ -59,7 +59,8 @@ impl Filter {
 
     /// Whether the expression selects a record: its first result is neither false nor null.
     pub(super) fn selects(&mut self, record: &ConsumerRecord) -> bool {
-        let bytes = serde_json::to_vec(&json::of(record)).expect("a record can be written as JSON");
+        let bytes = serde_json::to_vec(&PrintedRecord::new(record, None))
+            .expect("a record can be written as JSON");
         let value = read::parse_single(&bytes).expect("serde_json writes valid JSON");
         let context = Ctx::<JustLut<Val>>::new(&self.compiled.lut, Vars::new([]));
         let first = self

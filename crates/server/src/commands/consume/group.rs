@@ -13,7 +13,9 @@ use env_tokio::{Signals, TokioEnv};
 use protocol::Str;
 use types::{ErrorCode, Mono};
 
-use super::{Consume, POLL, Sink, StallTimer, partitions, stdout_closed, topics};
+use super::{
+    Consume, POLL, Sink, StallTimer, interrupted, leave, partitions, stdout_closed, topics,
+};
 use crate::commands::group::change::is_share;
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
@@ -21,9 +23,6 @@ use crate::range::{self, Ends, Point, Range};
 
 /// The interval between commits. The last commit is at the end.
 const COMMIT_MS: i64 = 1_000;
-
-/// How long the member may take to leave the group after an error.
-const LEAVE_MS: i64 = 2_000;
 
 pub(super) async fn read(
     args: &Consume,
@@ -93,33 +92,17 @@ pub(super) async fn read(
         sink,
     )
     .await;
-    let leave = async {
+    let leaving = async {
         let committed = printed.commit(&mut member).await;
         let closed = member.close().await;
         committed.and(closed)
     };
-    // Leaving lets the other members take over at once. After an error, this must not keep the user waiting.
-    let until = match &end {
-        Ok(_) => None,
-        Err(_) => Some(env.clock().mono().after_ms(LEAVE_MS)),
-    };
-    let late = async {
-        match until {
-            Some(until) => env.clock().sleep_until(until).await,
-            None => std::future::pending().await,
-        }
-    };
-    match race3(leave, signals.next(), late).await {
-        Either3::First(left) => {
-            let exit = end?;
-            left.map_err(failed)?;
-            match exit {
-                Exit::Interrupted => Err(interrupted()),
-                exit => Ok(exit),
-            }
-        }
-        Either3::Second(_) => Err(interrupted()),
-        Either3::Third(()) => end,
+    let left = leave(&env, end.is_err(), leaving, &mut signals).await?;
+    let exit = end?;
+    left.transpose().map_err(failed)?;
+    match exit {
+        Exit::Interrupted => Err(interrupted()),
+        exit => Ok(exit),
     }
 }
 
@@ -212,10 +195,6 @@ async fn print(
     }
 }
 
-fn interrupted() -> anyhow::Error {
-    Failure::new(Exit::Interrupted, "interrupted").into()
-}
-
 /// A share group refuses with the same code as a group whose members have other assignors.
 async fn refused(admin: &mut Admin<TokioEnv>, group: &str, error: &client::Error) -> Failure {
     if error.code() != Some(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
@@ -225,7 +204,7 @@ async fn refused(admin: &mut Admin<TokioEnv>, group: &str, error: &client::Error
     }
     let text = format!("group {group} is a share group, which only share consumers can join");
     Failure::new(Exit::Precondition, text).next(format!(
-        "leave out --group to look at the records; `ottla group share describe {group}` shows those in flight"
+        "leave out --group to look at the records, or take them from the queue with `--share-group {group}`"
     ))
 }
 

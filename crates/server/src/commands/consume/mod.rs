@@ -2,6 +2,8 @@
 
 mod filter;
 mod group;
+mod printed;
+mod share;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
@@ -15,24 +17,30 @@ use client::{
     Admin, ClientOptions, Consumer, ConsumerOptions, ConsumerRecord, Error, Isolation, Reset,
     Start, TopicPartition,
 };
-use env::{Clock, Either, Env, race};
-use env_tokio::TokioEnv;
+use env::{Clock, Either, Either3, Env, race, race3};
+use env_tokio::{Signals, TokioEnv};
 use jiff::Timestamp;
 use regex_bites::Regex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use types::{ErrorCode, Mono, Offset};
 
 use self::filter::Filter;
+pub(crate) use self::printed::PrintedRecord;
 use crate::commands::topic::{find, list, partitions_of};
 use crate::completion;
 use crate::connect::{Connect, WITH_HEARTBEATS};
 use crate::exit::{Exit, Failure, Tally};
-use crate::formats::{self, Piece, json, write};
+use crate::formats::{self, Piece, write};
 use crate::output::{self, Output, tell};
 use crate::progress::Progress;
 use crate::range::{self, Point, Range};
 
 const POLL: Duration = Duration::from_millis(500);
+
+/// How long a member may take to leave its group after an error.
+const LEAVE_MS: i64 = 2_000;
+
+const DEFAULT_FORMAT: &str = "%v\\n";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -41,14 +49,19 @@ Examples:
   ottla consume orders -o @-1h --until-end -f json | jq .value
   ottla consume orders -o :end --filter '.value | fromjson | .amount > 100'
   ottla consume orders payments -g billing -n 100
+  ottla consume orders --share-group workers -n 10
+  ottla consume __consumer_offsets --until-end --filter '.decoded.key.group == \"billing\"'
   ottla consume --include 'orders.*' --until-end
 
-Replaces: kafka-console-consumer.sh";
+Replaces: kafka-console-consumer.sh, kafka-console-share-consumer.sh";
 
 /// Print the records of topics.
 ///
 /// Prints new records until Ctrl-C. `--from-beginning` and `-o` start earlier; `--until-end`, `-n` and a range stop by
 /// themselves. A group continues at its committed offsets. A new group starts at the first record.
+///
+/// The records of internal topics such as `__consumer_offsets` are decoded: the default format prints their fields, and
+/// JSON has them in `decoded`. `%k` and `%v` print the raw bytes.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{EXAMPLES}\n\n{}\n\n{}\n\n{}", range::HELP, filter::HELP, formats::HELP))]
 pub(crate) struct Consume {
@@ -68,9 +81,9 @@ pub(crate) struct Consume {
     /// Start with the first record. Same as -o start.
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// Format of the records; see below.
-    #[arg(short, long, value_name = "FORMAT", default_value = "%v\\n")]
-    format: String,
+    /// Format of the records; see below [default: %v\n].
+    #[arg(short, long, value_name = "FORMAT")]
+    format: Option<String>,
     /// Only these partitions.
     #[arg(
         short,
@@ -83,6 +96,12 @@ pub(crate) struct Consume {
     /// Join this consumer group, and commit the offsets of printed records.
     #[arg(short, long, add = completion::groups())]
     group: Option<String>,
+    /// Take records from a queue as a worker of this share group, and acknowledge each after it was printed.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition"], add = completion::groups())]
+    share_group: Option<String>,
+    /// With --share-group: what happens to a printed record [default: accept].
+    #[arg(long, value_name = "OUTCOME")]
+    ack: Option<share::Ack>,
     /// Stop after this number of records.
     #[arg(short, long, alias = "max-messages", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     num: Option<u64>,
@@ -117,7 +136,8 @@ impl Consume {
 }
 
 pub(crate) fn run(args: &Consume, output: Output) -> Result<Exit> {
-    let (output, pieces) = match args.format.as_str() {
+    share::check(args)?;
+    let (output, pieces) = match args.format.as_deref().unwrap_or(DEFAULT_FORMAT) {
         formats::JSON if output.is_text() => (Output::Jsonl, Vec::new()),
         formats::JSON => (output, Vec::new()),
         format => (output, formats::parse(format).map_err(Failure::usage)?),
@@ -136,13 +156,18 @@ pub(crate) fn run(args: &Consume, output: Output) -> Result<Exit> {
         Some(text) => Some(Filter::parse(text).map_err(Failure::usage)?),
         None => None,
     };
-    let mut sink = Sink::new(pieces, output, filter, args.num);
+    let mut sink = Sink::new(args, pieces, output, filter);
     let connect = &args.connect;
-    let end = match &args.group {
-        None => {
+    let end = match (&args.group, &args.share_group) {
+        (None, None) => {
             connect.stream(async |env, options| read(args, env, options, range, &mut sink).await)
         }
-        Some(name) => {
+        (None, Some(name)) => {
+            connect.stream_with_signals(WITH_HEARTBEATS, async |env, options, signals| {
+                share::read(args, name, env, options, signals, &mut sink).await
+            })
+        }
+        (Some(name), _) => {
             connect.stream_with_signals(WITH_HEARTBEATS, async |env, options, signals| {
                 group::read(args, name, env, options, signals, range, &mut sink).await
             })
@@ -166,6 +191,8 @@ pub(crate) fn whole_name(include: &str) -> Result<Regex, Failure> {
 struct Sink {
     out: BufWriter<StdoutLock<'static>>,
     pieces: Vec<Piece>,
+    /// Whether the records of internal topics are decoded instead of printed as `pieces`.
+    is_default_format: bool,
     output: Output,
     filter: Option<Filter>,
     left: Option<u64>,
@@ -173,21 +200,30 @@ struct Sink {
 }
 
 impl Sink {
-    fn new(pieces: Vec<Piece>, output: Output, filter: Option<Filter>, left: Option<u64>) -> Sink {
+    fn new(args: &Consume, pieces: Vec<Piece>, output: Output, filter: Option<Filter>) -> Sink {
         Sink {
             out: BufWriter::with_capacity(1 << 16, io::stdout().lock()),
             pieces,
+            is_default_format: args.format.is_none(),
             output,
             filter,
-            left,
+            left: args.num,
             progress: Progress::new("consumed", io::stdout().is_terminal()),
         }
     }
 
     /// Prints records until `--num` is reached. Returns how many it has processed, with those that the filter left out.
     fn take(&mut self, records: &[ConsumerRecord]) -> io::Result<usize> {
+        self.take_deliveries(records.iter().map(|record| (record, None)))
+    }
+
+    /// The same for records with their delivery counts.
+    fn take_deliveries<'a>(
+        &mut self,
+        records: impl Iterator<Item = (&'a ConsumerRecord, Option<i16>)>,
+    ) -> io::Result<usize> {
         let (mut taken, mut printed, mut bytes) = (0, 0, 0);
-        for record in records {
+        for (record, delivery_count) in records {
             if self.left == Some(printed) {
                 break;
             }
@@ -198,11 +234,15 @@ impl Sink {
                 continue;
             }
             printed += 1;
-            match self.output {
-                output if output.is_text() => {
-                    write::write(&mut self.out, &self.pieces, record)?;
-                }
-                output => output::item(&mut self.out, output, &json::of(record))?,
+            if !self.output.is_text() {
+                let record = PrintedRecord::new(record, delivery_count);
+                output::item(&mut self.out, self.output, &record)?;
+            } else if self.is_default_format
+                && let Some(line) = printed::internal_line(record)
+            {
+                writeln!(self.out, "{line}")?;
+            } else {
+                write::write(&mut self.out, &self.pieces, record)?;
             }
             bytes += record.value.as_ref().map_or(0, Bytes::len)
                 + record.key.as_ref().map_or(0, Bytes::len);
@@ -218,6 +258,32 @@ impl Sink {
     fn is_done(&self) -> bool {
         self.left == Some(0)
     }
+}
+
+/// Waits until a member has left its group, so that the other members take over at once. After an error this must
+/// not keep the user waiting, and returns `None` if it takes too long.
+async fn leave<T>(
+    env: &TokioEnv,
+    has_failed: bool,
+    leaving: impl Future<Output = T>,
+    signals: &mut Signals,
+) -> Result<Option<T>> {
+    let until = env.clock().mono().after_ms(LEAVE_MS);
+    let late = async {
+        match has_failed {
+            true => env.clock().sleep_until(until).await,
+            false => std::future::pending().await,
+        }
+    };
+    match race3(leaving, signals.next(), late).await {
+        Either3::First(left) => Ok(Some(left)),
+        Either3::Second(_) => Err(interrupted()),
+        Either3::Third(()) => Ok(None),
+    }
+}
+
+fn interrupted() -> anyhow::Error {
+    Failure::new(Exit::Interrupted, "interrupted").into()
 }
 
 /// How often [`stdout_closed`] looks.

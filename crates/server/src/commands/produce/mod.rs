@@ -40,7 +40,7 @@ const END_WAIT_MS: i64 = 200;
 
 /// The largest request. The topic's `max.message.bytes` decides how large a record may be, so this is as much as a broker
 /// accepts: `socket.request.max.bytes`, with some space for the header of the request.
-const REQUEST_BYTES_MAX: usize = (100 << 20) - (64 << 10);
+pub(crate) const REQUEST_BYTES_MAX: usize = (100 << 20) - (64 << 10);
 
 const EXAMPLES: &str = "\
 Examples:

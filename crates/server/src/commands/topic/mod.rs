@@ -1,6 +1,7 @@
 //! `ottla topic`
 
 mod delete;
+mod redrive;
 pub(crate) mod show;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use protocol::Str;
 use types::ErrorCode;
 
 pub(crate) use delete::{Deleted, Trimmed};
+pub(crate) use redrive::Redriven;
 pub(crate) use show::{Described, Listed, Offsets};
 
 use crate::cli::key_value;
@@ -42,6 +44,7 @@ enum Command {
     Delete(delete::Delete),
     AddPartitions(AddPartitions),
     Trim(delete::Trim),
+    Redrive(redrive::Redrive),
     Offsets(show::ShowOffsets),
 }
 
@@ -179,6 +182,7 @@ pub(crate) fn run(args: &TopicArgs, output: Output) -> Result<Exit> {
             Command::Delete(delete) => delete::delete(admin, delete, output, deadline).await,
             Command::AddPartitions(add) => add_partitions(admin, add, output).await,
             Command::Trim(trim) => delete::trim(admin, trim, output, deadline).await,
+            Command::Redrive(it) => redrive::run(admin, it, output, deadline).await,
             Command::Offsets(offsets) => show::offsets(admin, offsets, output).await,
         })
 }
