@@ -20,6 +20,8 @@ export async function screens(site) {
     await site.fill({ "Search records": text });
     await page.keyboard.press("Enter");
   };
+  /** Waits until the dialog, or else the screen, has these highlights. */
+  const marks = (expected) => until(async () => assert.deepEqual(await site.scope().locator("mark").allTextContents(), expected));
   const committed = async (group) => (await site.ottla(`group describe ${group}`))[0].partitions.map((it) => it.committed);
 
   return {
@@ -140,6 +142,8 @@ export async function screens(site) {
       await search('header:t777x');
       await showsOrders([777]);
       await site.sees("1 found in 1,200");
+      await site.shows("Records", [5], ["trace-id: t777x"]);
+      await marks(["t777x"]);
       await search("REFUNDED .amount > 400 -.city = Prague");
       const isWanted = ({ status, amount, city }) => status === "refunded" && amount > 400 && city !== "Prague";
       const expected = range(ORDERS - 1, ORDERS, -1).filter((n) => isWanted(order(n).value));
@@ -156,6 +160,53 @@ export async function screens(site) {
       await site.sees("needs a comparison");
       await search("nothing-like-this");
       await site.sees("No record matches");
+    },
+
+    async "a search has OR, NOT and parentheses, and shows what has matched"() {
+      await site.visit("topics/orders/records?order=oldest");
+      await search("(.order = 10 OR .order = 11 OR .order = 12) NOT (refunded OR merano)");
+      await showsOrders([12]);
+      await marks(["12"]);
+      await search(".order < 3 (PAID OR key=customer-0)");
+      await showsOrders([0, 1, 2]);
+      await marks(["customer-0", "0", "1", "paid", "2", "paid"]);
+      await site.look("search-marks");
+      await site.click("Offset 0 of partition 1", "link");
+      await marks(["1", "paid"]);
+      await site.look("record-marks");
+      await site.click("Close");
+      await search("paid OR");
+      await site.sees("lacks a term after OR");
+      await search("(paid");
+      await site.sees("is not closed");
+
+      await site.ottla("topic create notes");
+      await site.ottla("produce notes", `${"😀 ".repeat(500)}this OR <b>that</b>\nthis\n`);
+      await site.visit("topics/notes");
+      await search('"OR" "<b>that"');
+      await site.shows("Records", [4], ["…😀 😀 😀 this OR <b>that</b>"]);
+      await marks(["OR", "<b>that"]);
+      await site.click("Offset 0 of partition 0", "link");
+      await marks(["OR", "<b>that"]);
+      assert.equal(await page.locator("main b, dialog b").count(), 0);
+      await site.ottla("topic delete notes --yes");
+    },
+
+    async "internal topics are decoded, and searched in that form"() {
+      await site.visit("topics/__consumer_offsets/records?order=oldest");
+      await search("key:billing .offset = 100");
+      await site.table("Records", (rows) => assert.deepEqual(
+        rows.map((it) => [JSON.parse(it[3]).type, JSON.parse(it[3]).partition, JSON.parse(it[4]).offset]).sort(),
+        [0, 1, 2].map((it) => ["OffsetCommit", it, 100]),
+      ));
+      await site.look("records-internal");
+      await page.locator("tbody tr").first().click();
+      await site.sees('"group": "billing"');
+      await marks(["billing", "100"]);
+      await site.look("record-internal");
+      await site.click("Hex");
+      await site.sees("00 01 00 07 62 69 6c 6c 69 6e 67");
+      await site.click("Close");
     },
 
     async "markup, bytes, large numbers and tombstones stay what they are"() {
@@ -214,6 +265,19 @@ export async function screens(site) {
       await showsOrders(range(300, 50, 3));
       await site.click("Groups", "link");
       await site.shows("Groups", [0, 4], ["audit/eu#1 30", "billing 900"]);
+    },
+
+    async "a lag that leaves out partitions is marked"() {
+      await site.ottla("group seek partial --to start --topic orders:0 --topic customers --yes");
+      await site.visit("groups");
+      await site.shows("Groups", [0, 4], ["audit/eu#1 31", "billing 900", "partial 404+"]);
+      await site.sees("A lag with + leaves out partitions");
+      await site.look("groups-partial");
+      await site.visit("topics/customers/groups");
+      await site.shows("Groups", [0, 4], ["audit/eu#1 1", "partial 4"]);
+      await site.visit("");
+      await site.sees("404+");
+      await site.ottla("group delete partial --yes");
     },
 
     async "a reset shows its plan first"() {

@@ -15,27 +15,59 @@ const TOKENS = /"(?:[^"\\]|\\.)*(?:"(?:\s*:)?|$)|-?\d[\d.eE+-]*|true|false|null|
 const raw = (field) => (field.text != null ? new TextEncoder().encode(field.text) : Uint8Array.from(atob(field.base64), (it) => it.charCodeAt(0)));
 const hex = (data) => Array.from(data, (it) => it.toString(16).padStart(2, "0")).join(" ");
 
-function coloured(token) {
+/**
+ * Returns a function that highlights the pieces of a text. It must get all pieces, in their order.
+ * @param {[number, number][]} marks The starts and ends of the matches, in ascending order.
+ * @returns {(piece: string) => unknown[]}
+ */
+function marker(marks = []) {
+  let [start, next] = [0, 0];
+  return (piece) => {
+    const [parts, end] = [/** @type {unknown[]} */ ([]), start + piece.length];
+    let done = 0;
+    while (next < marks.length && marks[next][0] < end) {
+      const [from, until] = [Math.max(marks[next][0] - start, 0), marks[next][1] - start];
+      parts.push(piece.slice(done, from), html`<mark>${piece.slice(from, until)}</mark>`);
+      done = until;
+      if (until > piece.length) break;
+      next += 1;
+    }
+    start = end;
+    return [...parts, piece.slice(done)];
+  };
+}
+
+const marked = ({ text, marks }) => marker(marks)(text);
+
+function coloured(token, shown) {
   const kind = token[0] === '"' ? (token.endsWith(":") ? "key" : "string") : /^-?\d/.test(token) ? "number" : /^\w{4}/.test(token) && "word";
-  return kind ? html`<span class="json-${kind}">${token}</span>` : token;
+  return kind ? html`<span class="json-${kind}">${shown}</span>` : shown;
 }
 
 /** One line for a table. */
 export function preview(field) {
   if (!field?.size) return html`<span class="quiet">${field ? "empty" : "null"}</span>`;
   if (field.text == null) return html`<span class="quiet">${hex(raw(field).slice(0, 80))}</span>`;
-  return /^\s*(\{\s*"|\[\s*[{"\d])/.test(field.text) ? field.text.slice(0, 240).match(TOKENS).map(coloured) : field.text;
+  if (field.excerpt) return ["…", marked(field.excerpt)];
+  if (!/^\s*(\{\s*"|\[\s*[{"\d])/.test(field.text)) return marked(field);
+  const mark = marker(field.marks);
+  return field.text.slice(0, 240).match(TOKENS).map((token) => coloured(token, mark(token)));
 }
 
+const inFull = (field) => (field?.text ? marked(field) : preview(field));
+
 /** Works on the text, because parsing would round large numbers. */
-function indented(text) {
+function indented({ text, marks }) {
+  const mark = marker(marks);
   let depth = 0;
   const line = (step) => `\n${"  ".repeat(Math.min(40, (depth += step)))}`;
-  return text.match(TOKENS).filter((it) => it.trim()).map((token) => {
-    if (token === "{" || token === "[") return token + line(1);
-    if (token === "}" || token === "]") return line(-1) + token;
-    if (token === ",") return token + line(0);
-    return token.endsWith(":") ? [coloured(token), " "] : coloured(token);
+  return text.match(TOKENS).map((token) => {
+    const shown = mark(token);
+    if (!token.trim()) return null;
+    if (token === "{" || token === "[") return [shown, line(1)];
+    if (token === "}" || token === "]") return [line(-1), shown];
+    if (token === ",") return [shown, line(0)];
+    return token.endsWith(":") ? [coloured(token, shown), " "] : coloured(token, shown);
   });
 }
 
@@ -57,17 +89,18 @@ function isJson(text) {
   }
 }
 
-function Part({ title, field }) {
+/** In an internal topic, `field` is decoded, and the hex view shows the `stored` bytes. */
+function Part({ title, field, stored }) {
   const views = [isJson(field?.text) && ["json", "JSON"], field?.text != null && ["text", "Text"], ["hex", "Hex"]].filter(Boolean);
   const [view, setView] = useState(views[0][0]);
   const [isCopied, setCopied] = useState(false);
-  const shown = useMemo(() => field && (view === "json" ? indented(field.text) : view === "text" ? field.text : dump(raw(field))), [field, view]);
+  const shown = useMemo(() => field && (view === "json" ? indented(field) : view === "text" ? marked(field) : dump(raw(stored))), [field, view]);
   if (!field?.size) return html`<section class="field"><h3>${title}</h3><pre class="quiet">${field ? "empty" : "null"}</pre></section>`;
   const copy = () => navigator.clipboard.writeText(field.text ?? field.base64).then(() => setCopied(true));
-  const isCut = field.is_cut || (view === "hex" && field.size > DECORATED_MAX);
+  const isCut = field.is_cut || (view === "hex" && stored.size > DECORATED_MAX);
   return html`<section class="field" aria-label=${title}>
     <div class="row apart">
-      <h3>${title} <span class="quiet">· ${bytes(field.size)}</span></h3>
+      <h3>${title} <span class="quiet">· ${bytes(stored.size)}${field !== stored && ", decoded"}</span></h3>
       <div class="entry">
         ${views.length > 1 && html`<${Choice} label="${title} as" of=${views} value=${view} set=${setView} />`}
         ${navigator.clipboard && !field.is_cut && html`<button class="plain small" onClick=${copy}>
@@ -81,9 +114,9 @@ function Part({ title, field }) {
 }
 
 /** `place` is `PARTITION@OFFSET`. */
-export function Record({ topic, place, close }) {
+export function Record({ topic, place, filter, close }) {
   const [partition, offset] = place.split("@");
-  const query = useQuery("record", { topic: topic.topic, partition, offset }, { every: 0, event: "never" });
+  const query = useQuery("record", { topic: topic.topic, partition, offset, filter }, { every: 0, event: "never" });
   return html`<${Dialog} kind="drawer" title="Offset ${offset} of partition ${partition}" close=${close}>
     <div class="stack"><${Loaded} query=${query}>${(record) => html`
       <${Facts} of=${[
@@ -91,13 +124,13 @@ export function Record({ topic, place, close }) {
         ["Time", time(record.timestamp)],
         ["Producer", record.producer == null ? "Not idempotent" : `${record.producer}${record.transactional ? ", in a transaction" : ""}`],
       ]} />
-      <${Part} title="Key" field=${record.key} />
-      <${Part} title="Value" field=${record.value} />
+      <${Part} title="Key" field=${(record.decoded ?? record).key} stored=${record.key} />
+      <${Part} title="Value" field=${(record.decoded ?? record).value} stored=${record.value} />
       ${record.header_count > 0 && html`<section class="field">
         <h3>Headers <span class="quiet">· ${number(record.header_count)}</span></h3>
-        <div class="mono"><${Facts} of=${record.headers.map((it) => [preview(it.key), it.value?.text || preview(it.value)])} /></div>
+        <div class="mono"><${Facts} of=${record.headers.map((it) => [inFull(it.key), inFull(it.value)])} /></div>
       </section>`}
-      ${isEditable(record) && html`<div><${Opens} dialog=${Produce} of=${{ topic, record }} icon="edit">Edit and produce again<//></div>`}`}<//></div>
+      ${!record.decoded && isEditable(record) && html`<div><${Opens} dialog=${Produce} of=${{ topic, record }} icon="edit">Edit and produce again<//></div>`}`}<//></div>
   <//>`;
 }
 

@@ -21,7 +21,9 @@ const SYNTAX = [
   ["key:ann value:paid header:trace", "That part contains the word"],
   ["key=customer-7", "The key is exactly this"],
   [".items.0.price > 100", "A field of a JSON value; also = != < <= >=, and : for “contains”"],
-  ["-test", "The term does not match"],
+  ["paid OR refunded", "One of the terms matches; write OR in capitals"],
+  ["NOT test -draft", "These terms do not match"],
+  ["ann (paid OR refunded)", "Parentheses group terms; quotes make OR, NOT and parentheses plain text"],
 ];
 
 /** Runs the search, and again when `request` changes. */
@@ -123,7 +125,7 @@ export function Records({ topic, wishes }) {
         <button class="small" onClick=${result.resume}>${result.end === "page" ? "Load more" : "Search on"}</button>
       </footer>`}
     </section>
-    ${record && html`<${Record} topic=${topic} place=${record} close=${() => location.replace(link(path, chosen))} />`}`;
+    ${record && html`<${Record} topic=${topic} place=${record} filter=${result.error ? "" : filter} close=${() => location.replace(link(path, chosen))} />`}`;
 }
 
 /** `from` is an offset, or `@` and a time. */
@@ -158,30 +160,32 @@ function Nothing({ isRunning, isLive, isNarrowed, error, left }) {
   if (isLive) return html`<${Empty} icon="timeline" title=${isRunning ? "Waiting for new records" : "Paused"}>Records appear here as they are produced.<//>`;
   if (isRunning) return html`<${Empty} icon="search" title="Searching…" />`;
   if (left !== 0) return html`<${Empty} icon="search" title="Nothing found so far" />`;
-  if (isNarrowed) return html`<${Empty} icon="search" title="No record matches">A record must match all terms; there is no OR. A field of JSON begins with a dot: <code>.status = paid</code><//>`;
+  if (isNarrowed) return html`<${Empty} icon="search" title="No record matches">A record must match all terms, unless <code>OR</code> stands between them. A field of JSON begins with a dot: <code>.status = paid</code><//>`;
   return html`<${Empty} icon="topics" title="This topic has no records" />`;
 }
 
-const Rows = ({ records, href }) => html`<div class="scrolls" tabindex="0" role="group" aria-label="Records"><table aria-label="Records">
+const Rows = ({ records, href, hasHeader = records.some((it) => it.matching_header) }) => html`<div class="scrolls" tabindex="0" role="group" aria-label="Records"><table aria-label="Records">
   <thead><tr>
-    <th class="minor">Time</th><th class="number minor">Partition</th><th class="number">Offset</th><th>Key</th><th>Value</th><th class="number minor">Size</th>
+    <th class="minor">Time</th><th class="number minor">Partition</th><th class="number">Offset</th><th>Key</th><th>Value</th>${hasHeader && html`<th class="minor">Matching header</th>`}<th class="number minor">Size</th>
   </tr></thead>
-  <tbody>${records.map((it) => html`<${Row} key="${it.partition}@${it.offset}" record=${it} href=${href(it)} />`)}</tbody>
+  <tbody>${records.map((it) => html`<${Row} key="${it.partition}@${it.offset}" record=${it} href=${href(it)} hasHeader=${hasHeader} />`)}</tbody>
 </table></div>`;
 
 /** A record never changes, so a live tail draws only the new rows. */
 class Row extends Component {
-  shouldComponentUpdate({ href, record }) {
-    return href !== this.props.href || record !== this.props.record;
+  shouldComponentUpdate({ href, record, hasHeader }) {
+    return href !== this.props.href || record !== this.props.record || hasHeader !== this.props.hasHeader;
   }
 
-  render({ record, href }) {
+  render({ record, href, hasHeader }) {
+    const [{ key, value }, header] = [record.decoded ?? record, record.matching_header];
     return html`<tr class="opens" onClick=${openRow}>
       <td class="quiet minor">${time(record.timestamp)}</td>
       <td class="number minor">${record.partition}</td>
       <td class="number"><a href=${href} aria-label="Offset ${record.offset} of partition ${record.partition}">${record.offset}</a></td>
-      <td class="mono clipped">${preview(record.key)}</td>
-      <td class="mono fills">${preview(record.value)}</td>
+      <td class="mono ${record.decoded ? "decoded" : "clipped"}">${preview(key)}</td>
+      <td class="mono fills">${preview(value)}</td>
+      ${hasHeader && html`<td class="mono clipped minor">${header && [preview(header.key), ": ", preview(header.value)]}</td>`}
       <td class="number quiet minor">${bytes((record.key?.size ?? 0) + (record.value?.size ?? 0))}</td>
     </tr>`;
   }

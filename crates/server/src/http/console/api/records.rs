@@ -8,9 +8,12 @@ use crate::commands::topic::partitions_of;
 use crate::exit::Failure;
 use crate::formats;
 use crate::http::console::problem::{Attempt as _, Problem};
-use crate::http::console::search::reader::{Limits, Reader};
+use crate::http::console::search::filter::Filter;
+use crate::http::console::search::reader::Reader;
+use crate::http::console::search::shown::{Limits, Shown};
 use crate::http::message::Status;
 
+/// With `filter`, the record has the places that match it.
 pub(super) async fn show(call: Call<'_>) -> Answer {
     let (topic, offset): (_, i64) = (call.text("topic")?, call.parse("offset")?);
     let at = TopicPartition::new(topic.as_str(), call.parse("partition")?);
@@ -18,12 +21,14 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         &super::find_topic(call.admin, &topic).await?,
         &[at.partition],
     )?;
+    let filter: Option<String> = call.take("filter")?;
+    let filter = Filter::parse(&filter.unwrap_or_default()).map_err(Problem::invalid)?;
     let mut found = None;
     let mut reader = Reader::new(call.admin, Isolation::ReadUncommitted);
     let range = offset..offset.saturating_add(1);
     reader
         .read(&at, range, &mut |record| {
-            found = Some(record.json(at.partition, Limits::WHOLE));
+            found = Some(Shown::new(&topic, record).json(at.partition, &filter, Limits::WHOLE));
             false
         })
         .await?;

@@ -9,7 +9,8 @@ use client::TopicPartition;
 use serde_json::Value;
 
 use super::filter::{Filter, Scratch};
-use super::reader::{Limits, Reader};
+use super::reader::Reader;
+use super::shown::{Limits, Shown};
 use super::{Cursor, Order, Search};
 use crate::http::console::problem::Problem;
 
@@ -147,11 +148,12 @@ impl Merge {
                 if is_forward || last_rank.is_none() {
                     last_rank = Some(rank);
                 }
-                if filter.matches(&record.view, scratch) {
+                let shown = Shown::new(&lane.at.topic, record);
+                if filter.matches(&shown.subject(), scratch) {
                     let found = Match {
                         offset: record.offset,
                         rank,
-                        record: record.json(partition, Limits::PREVIEW),
+                        record: shown.json(partition, filter, Limits::PREVIEW),
                     };
                     if is_forward {
                         matches.push_back(found);

@@ -6,12 +6,16 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `filter` | the language of filters |
+//! | `marks` | finds the places that made a record match |
 //! | `merge` | puts the records of partitions in the order of their timestamps |
 //! | `reader` | reads a range of offsets |
+//! | `shown` | a record as the browser gets it |
 
-mod filter;
+pub(super) mod filter;
+mod marks;
 mod merge;
 pub(super) mod reader;
+pub(super) mod shown;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

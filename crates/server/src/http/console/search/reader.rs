@@ -6,11 +6,9 @@ use std::time::Instant;
 use client::{Admin, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
 use records::{Batch, BatchError, BatchHeader, RecordView, RecordViews};
-use serde_json::{Value, json};
 use types::{ErrorCode, Offset};
 
 use crate::exit::Failure;
-use crate::formats::to_base64;
 use crate::http::console::problem::{Attempt as _, Problem};
 use crate::http::message::Status;
 
@@ -33,7 +31,7 @@ pub(in crate::http::console) struct Record<'a> {
     pub offset: i64,
     pub timestamp: i64,
     pub view: RecordView<'a>,
-    batch: &'a BatchHeader,
+    pub batch: &'a BatchHeader,
 }
 
 /// Returns whether it wants further records.
@@ -152,60 +150,5 @@ impl<'a> Reader<'a> {
             }
         }
         Ok(true)
-    }
-}
-
-/// How much of a record a browser gets.
-#[derive(Clone, Copy)]
-pub(in crate::http::console) struct Limits {
-    /// Of the key, and of the value.
-    bytes: usize,
-    headers: usize,
-}
-
-impl Limits {
-    pub const PREVIEW: Limits = Limits {
-        bytes: 400,
-        headers: 0,
-    };
-    pub const WHOLE: Limits = Limits {
-        bytes: 2 << 20,
-        headers: 200,
-    };
-    const HEADER_BYTES: usize = 8 << 10;
-}
-
-impl Record<'_> {
-    pub fn json(&self, partition: i32, limits: Limits) -> Value {
-        let headers = self.view.headers().take(limits.headers).map(|(key, value)| {
-            json!({ "key": field(Some(key), Limits::HEADER_BYTES), "value": field(value, Limits::HEADER_BYTES) })
-        });
-        json!({
-            "partition": partition,
-            "offset": self.offset,
-            "timestamp": self.timestamp,
-            "key": field(self.view.key, limits.bytes),
-            "value": field(self.view.value, limits.bytes),
-            "headers": Value::from_iter(headers),
-            "header_count": self.view.headers_count,
-            "producer": Some(self.batch.producer_id.0).filter(|it| *it >= 0),
-            "transactional": self.batch.attributes.is_transactional(),
-        })
-    }
-}
-
-/// Valid UTF-8 as `text`, everything else as `base64`. `size` is that of the whole.
-fn field(bytes: Option<&[u8]>, bytes_max: usize) -> Value {
-    let Some(bytes) = bytes else {
-        return Value::Null;
-    };
-    let (size, is_cut) = (bytes.len(), bytes.len() > bytes_max);
-    match std::str::from_utf8(bytes) {
-        Ok(text) => {
-            json!({ "size": size, "is_cut": is_cut, "text": text[..text.floor_char_boundary(bytes_max)] })
-        }
-        Err(_) => {
-            json!({ "size": size, "is_cut": is_cut, "base64": to_base64(&bytes[..size.min(bytes_max)]) })
-        }
     }
 }
