@@ -22,6 +22,7 @@ from run import CLIENTS, Member, Missing, java  # noqa: E402
 from provider import key_set, token  # noqa: E402
 from sandbox import GUIDE, Site, until  # noqa: E402
 from siege import SECRET, ask, besiege, request, sized, trusting  # noqa: E402
+from stores import outage, stores  # noqa: E402
 from support.broker import ROOT, Results  # noqa: E402
 from support.wire import Connection  # noqa: E402
 
@@ -310,7 +311,7 @@ def settings(site):
         "-X ssl.client.auth=required": "for SASL_SSL, write listener.name",
         "-X listener.name.SASL_SSL.ssl.client.auth=required": "in lower case",
         "-X listener.name.saslssl.ssl.client.auth=required": "the name of a listener",
-        "-X ssl.keystore.type=JKS": "only PEM",
+        "-X ssl.keystore.type=PKCS11": "hardware token",
         "-X ssl.keystore.location=ca.pem": "no private key",
         "-X ssl.truststore.location=node-2.pem": "from an authority in ssl.truststore.location",
         "-X ssl.enabled.protocols=TLSv1.1": "TLSv1.3",
@@ -402,7 +403,7 @@ def limits(site):
     assert float(waited[1]) > 0
 
 
-PARTS = {part.__name__: part for part in (settings, production, controller, limits, certificates, tokens, siege, guide)}
+PARTS = {part.__name__: part for part in (settings, production, controller, limits, certificates, stores, tokens, outage, siege, guide)}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("parts", nargs="*", default=PARTS, help=", ".join(PARTS))
 parser.add_argument("--seconds", type=int, default=3, help="how long the siege lasts")

@@ -317,29 +317,32 @@ fn what_is_not_there_is_refused_unless_it_changes_nothing() {
 
     assert_eq!(validate::file(&file(&[("ssl.keystore.type", "JKS")])), []);
     let problems = validate::file(&file(&[
-        ("ssl.keystore.password", "secret"),
+        (
+            "sasl.oauthbearer.client.credentials.client.secret",
+            "s3cret",
+        ),
         ("sasl.enabled.mechanisms", "PLAIN"),
         (
             "authorizer.class.name",
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ),
         ("metric.reporters", "com.example.Reporter"),
-        ("listener.name.public.ssl.key.password", "secret"),
+        ("listener.name.public.ssl.provider", "BC"),
         ("log.retention.ms", "0"),
         ("log.retention.hous", "1"),
         ("num.partitions", "0"),
     ]));
     let found: Vec<&str> = problems.iter().map(|p| p.key.as_str()).collect();
     let expected = [
-        "listener.name.public.ssl.key.password",
+        "listener.name.public.ssl.provider",
         "log.retention.hous",
         "num.partitions",
-        "ssl.keystore.password",
+        "sasl.oauthbearer.client.credentials.client.secret",
         "log.retention.ms",
     ];
     assert_eq!(found, expected);
     assert!(
-        problems.iter().all(|p| !p.message.contains("secret")),
+        problems.iter().all(|p| !p.message.contains("s3cret")),
         "{problems:?}"
     );
     let unknown: Vec<_> = problems.iter().filter(|p| p.is_unknown).collect();

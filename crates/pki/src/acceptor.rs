@@ -4,15 +4,19 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Error, Result, ensure};
 use channel::{Handshake, Stream, TlsAcceptor};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
 use security::Principal;
 
+use crate::crypto::provider;
+use crate::failure::{TRUST_STORE, explain, handshake_error};
 use crate::names::{self, Rules};
 use crate::reloading::Reloading;
-use crate::stores::{Stores, handshake_error, provider};
+use crate::stores::Stores;
+use crate::trust::ClientVerifier;
 use crate::{Connector, Properties, expiry};
 
 #[derive(Debug)]
@@ -40,34 +44,29 @@ impl Acceptor {
         let valid_until_seconds = Arc::new(AtomicU64::new(0));
         let valid_until = valid_until_seconds.clone();
         let config = Stores::follow(properties, move |stores| {
-            let (chain, key) = stores
-                .identity()?
+            let key = stores
+                .identity
                 .context("TLS needs a key and a certificate: set ssl.keystore.location")?;
-            let has_name = names::is_for(&chain[0], &host);
+            let has_name = names::is_for(&key.cert[0], &host);
             let needs_name = had_name.fetch_or(has_name, Ordering::Relaxed);
             ensure!(
                 has_name || !needs_name,
                 "the new certificate is not for {host}"
             );
-            let verifier = match (asks, stores.roots()?) {
-                (false, _) => WebPkiClientVerifier::no_client_auth(),
-                (true, roots) => {
-                    let roots = roots.context("ssl.client.auth needs ssl.truststore.location")?;
-                    let verifier =
-                        WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-                    if requires_certificate {
-                        verifier.build()?
-                    } else {
-                        verifier.allow_unauthenticated().build()?
-                    }
-                }
+            let verifier = match asks {
+                false => WebPkiClientVerifier::no_client_auth(),
+                true => Arc::new(ClientVerifier {
+                    trust: stores
+                        .trust
+                        .context("ssl.client.auth needs ssl.truststore.location")?,
+                    requires_certificate,
+                }),
             };
-            let end = expiry::first_end_seconds(&chain);
+            let end = expiry::first_end_seconds(&key.cert);
             let mut config = ServerConfig::builder_with_provider(provider.clone())
                 .with_safe_default_protocol_versions()?
                 .with_client_cert_verifier(verifier)
-                .with_single_cert(chain, key)
-                .context("the key store")?;
+                .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
             // A resumed session would outlast the client's certificate.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
@@ -113,11 +112,12 @@ impl Acceptor {
             return Ok(Principal::ANONYMOUS);
         };
         let denied = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
-        let subject =
-            names::subject(certificate).ok_or_else(|| denied("the certificate has no subject"))?;
+        let subject = names::subject(certificate).ok_or_else(|| {
+            denied("the certificate has no subject: issue one with a common name")
+        })?;
         let name = rules.apply(&subject).ok_or_else(|| {
             denied(&format!(
-                "ssl.principal.mapping.rules gives no name for {subject}"
+                "ssl.principal.mapping.rules gives no name for {subject}: add a rule for it, or DEFAULT"
             ))
         })?;
         Ok(Principal::user(&name))
@@ -132,7 +132,8 @@ fn pass(from: &mut Connection, to: &mut Connection) -> Result<()> {
     let mut rest = &bytes[..];
     while !rest.is_empty() {
         to.read_tls(&mut rest)?;
-        to.process_new_packets()?;
+        to.process_new_packets()
+            .map_err(|it| Error::msg(explain(&it, TRUST_STORE)))?;
     }
     Ok(())
 }

@@ -3,16 +3,20 @@
 //! Only asymmetric algorithms are known. So no token can choose `none`, or use a public key as the
 //! secret of an HMAC.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use p521::ecdsa::signature::Verifier;
 use ring::signature::{
     self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use serde_json::Value;
+use ureq::http::Uri;
 
-use crate::web::{is_local, web_client};
+use crate::web::{self, Tls, is_local};
+use crate::{Connector, Jaas, Properties, login};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 1024 * 1024;
@@ -28,12 +32,14 @@ enum Public {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
     /// With the only algorithm of its curve.
     Curve(&'static str, UnparsedPublicKey<Vec<u8>>),
+    P521(p521::ecdsa::VerifyingKey),
 }
 
 impl Key {
     /// Leaves out keys of other kinds and for other uses. None is left if the provider has withdrawn all.
     pub fn parse_all(json: &[u8]) -> Result<Vec<Key>> {
-        let set: Value = serde_json::from_slice(json)?;
+        let set: Value =
+            serde_json::from_str(&text::decode(json)?).context("the keys are not JSON")?;
         let keys = set["keys"].as_array().context("there is no list `keys`")?;
         Ok(keys.iter().filter_map(Key::parse).collect())
     }
@@ -59,6 +65,9 @@ impl Key {
             }),
             ("EC", Some("P-256")) => curve("ES256", &algorithms::ECDSA_P256_SHA256_FIXED, point()?),
             ("EC", Some("P-384")) => curve("ES384", &algorithms::ECDSA_P384_SHA384_FIXED, point()?),
+            ("EC", Some("P-521")) => {
+                Public::P521(p521::ecdsa::VerifyingKey::from_sec1_bytes(&point()?).ok()?)
+            }
             ("OKP", Some("Ed25519")) => curve("EdDSA", &algorithms::ED25519, number("x")?),
             _ => return None,
         };
@@ -74,6 +83,10 @@ impl Key {
             _ if !self.algorithm.is_null() && self.algorithm != algorithm => false,
             Public::Curve(name, key) => {
                 *name == algorithm && key.verify(message, signature).is_ok()
+            }
+            Public::P521(key) => {
+                let signature = p521::ecdsa::Signature::from_slice(signature);
+                algorithm == "ES512" && signature.is_ok_and(|it| key.verify(message, &it).is_ok())
             }
             Public::Rsa(key) => {
                 let parameters = match algorithm {
@@ -99,24 +112,85 @@ pub(crate) fn file_path(url: &str) -> Option<&str> {
     url.strip_prefix("file://").or(url.strip_prefix("file:"))
 }
 
-pub(crate) fn fetch(url: &str) -> Result<Vec<u8>> {
-    if let Some(path) = file_path(url) {
-        return std::fs::read(path).with_context(|| format!("cannot read {path}"));
+/// Where the keys come from.
+pub(crate) enum Provider {
+    File(String),
+    /// Without a connector, it trusts the authorities of the operating system.
+    Web(Uri, Option<Connector>),
+}
+
+/// A failure that can end without a change of the settings.
+#[derive(Debug, thiserror::Error)]
+#[error("the identity provider is not available: {0}")]
+pub(crate) struct Unavailable(String);
+
+impl Provider {
+    /// As in Kafka, the options `ssl.*` of the login module are for the connection to the provider.
+    pub fn new(url: &str, Jaas(options): &Jaas) -> Result<Provider> {
+        if let Some(path) = file_path(url) {
+            return Ok(Provider::File(path.to_owned()));
+        }
+        let uri: Uri = url.parse()?;
+        let is_https = uri.scheme_str() == Some("https");
+        ensure!(
+            is_https || (is_local(&uri) && uri.scheme_str() == Some("http")),
+            "use https: whoever can change the keys on their way can log in as anybody"
+        );
+        let tls = Properties::new(options.iter().filter(|it| it.0.starts_with("ssl.")));
+        if !is_https || tls.unread().next().is_none() {
+            return Ok(Provider::Web(uri, None));
+        }
+        let connector =
+            Connector::new(&tls).and_then(|it| login::check_unread(&tls, "SSL").map(|()| it));
+        Ok(Provider::Web(
+            uri,
+            Some(connector.context("the options of the login module")?),
+        ))
     }
-    let uri: ureq::http::Uri = url.parse()?;
-    ensure!(
-        is_local(&uri) || uri.scheme_str() == Some("https"),
-        "use https: whoever can change the keys on their way can log in as anybody"
-    );
-    let mut response = web_client(&uri, TIMEOUT).get(uri).call()?;
-    ensure!(
-        response.status().is_success(),
-        "the answer is {}",
-        response.status()
-    );
-    Ok(response
-        .body_mut()
-        .with_config()
-        .limit(BYTES_MAX)
-        .read_to_vec()?)
+
+    pub fn fetch(&self) -> Result<Vec<u8>> {
+        let (uri, connector) = match self {
+            Provider::File(path) => {
+                return std::fs::read(path).with_context(|| format!("cannot read {path}"));
+            }
+            Provider::Web(uri, connector) => (uri, connector),
+        };
+        let trust_store = "the option ssl.truststore.location in sasl.jaas.config";
+        let tls = match connector {
+            Some(it) => Tls {
+                config: it.config.get(),
+                trust_store,
+            },
+            None => Tls::of_system(
+                "the file that SSL_CERT_FILE names, or to the option ssl.truststore.location in sasl.jaas.config",
+            ),
+        };
+        let mut response = web::client(uri, TIMEOUT, tls)
+            .get(uri)
+            .call()
+            .map_err(classify)?;
+        let status = response.status();
+        match status.as_u16() {
+            200..=299 => {}
+            408 | 429 | 500.. => bail!(Unavailable(format!("its response is {status}"))),
+            _ => bail!(
+                "the response is {status}: use the jwks_uri of the provider's /.well-known/openid-configuration"
+            ),
+        }
+        let body = response.body_mut().with_config().limit(BYTES_MAX);
+        body.read_to_vec().map_err(classify)
+    }
+}
+
+fn classify(error: ureq::Error) -> anyhow::Error {
+    match error {
+        // An error of the operating system has a code, and a refusal of TLS has none.
+        ureq::Error::Io(it)
+            if it.kind() == ErrorKind::PermissionDenied && it.raw_os_error().is_none() =>
+        {
+            it.into()
+        }
+        ureq::Error::BodyExceedsLimit(_) | ureq::Error::BadUri(_) => error.into(),
+        _ => Unavailable(error.to_string()).into(),
+    }
 }

@@ -11,9 +11,9 @@ use security::sasl::oauthbearer::BearerVerifier;
 use serde_json::Value;
 use types::Wall;
 
-use crate::Properties;
-use crate::jwks::{self, Key, decode};
+use crate::jwks::{Key, Provider, Unavailable, decode};
 use crate::reloading::Reloading;
+use crate::{Jaas, Properties};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const MALFORMED: &str = "the token is not a signed JWT";
@@ -30,18 +30,23 @@ pub struct JwtVerifier {
 }
 
 impl JwtVerifier {
-    /// Returns when it has the keys.
+    /// Returns when it has the keys. If the provider is down, it refuses all tokens until that is back.
     pub fn new(properties: &Properties) -> Result<JwtVerifier> {
-        let url = properties.required(URL)?.to_owned();
+        JwtVerifier::with_jaas(properties, &Jaas::of(properties)?)
+    }
+
+    /// The same with a login module that need not come from `properties`.
+    pub fn with_jaas(properties: &Properties, jaas: &Jaas) -> Result<JwtVerifier> {
+        let url = properties.required(URL)?;
         let audiences = properties.list("sasl.oauthbearer.expected.audience");
         ensure!(
             !audiences.is_empty(),
-            "sasl.oauthbearer.expected.audience is missing"
+            "sasl.oauthbearer.expected.audience is missing: set it to the `aud` of your tokens, or a token for any other service would get in"
         );
         let period = Duration::from_millis(
             properties.parsed_or("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
         );
-        let verifier = JwtVerifier {
+        Ok(JwtVerifier {
             issuer: properties
                 .required("sasl.oauthbearer.expected.issuer")?
                 .to_owned(),
@@ -52,19 +57,8 @@ impl JwtVerifier {
                 .to_owned(),
             skew_ms: i64::from(properties.parsed_or("sasl.oauthbearer.clock.skew.seconds", 30u32)?)
                 * 1000,
-            keys: Reloading::new(
-                "keys for tokens",
-                period,
-                move || jwks::fetch(&url),
-                |json| Key::parse_all(json),
-            )
-            .context(URL)?,
-        };
-        ensure!(
-            !verifier.keys.get().is_empty(),
-            "{URL}: there is no key for RSA, P-256, P-384 or Ed25519"
-        );
-        Ok(verifier)
+            keys: (Provider::new(url, jaas).and_then(|it| follow(it, period))).context(URL)?,
+        })
     }
 
     fn signed_claims(&self, token: &str) -> Result<Value, &'static str> {
@@ -94,7 +88,10 @@ impl JwtVerifier {
         if candidates.peek().is_none() {
             // The provider may have a new key.
             self.keys.hurry();
-            return Err("the key of the token is unknown");
+            return Err(match keys.is_empty() {
+                true => "the node has no keys of the identity provider",
+                false => "the key of the token is unknown",
+            });
         }
         match candidates.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
             true => json(claims),
@@ -105,6 +102,33 @@ impl JwtVerifier {
             }
         }
     }
+}
+
+fn follow(provider: Provider, period: Duration) -> Result<Reloading<Vec<Key>>> {
+    let (keys, json) = match provider.fetch() {
+        Err(error) if error.is::<Unavailable>() => {
+            tracing::warn!(
+                event = "keys_reload_failed",
+                error = error.to_string(),
+                "the node refuses tokens until it has the keys, and keeps asking for them: check the server of {URL}"
+            );
+            (Vec::new(), None)
+        }
+        fetched => {
+            let json = fetched?;
+            let keys = Key::parse_all(&json)?;
+            ensure!(
+                !keys.is_empty(),
+                "there is no key for RSA, P-256, P-384, P-521 or Ed25519"
+            );
+            (keys, Some(json))
+        }
+    };
+    let (read, build) = (
+        move || provider.fetch(),
+        |json: &Vec<u8>| Key::parse_all(json),
+    );
+    Reloading::starting_with(keys, json, "keys for tokens", period, read, build)
 }
 
 impl BearerVerifier for JwtVerifier {
@@ -152,7 +176,10 @@ impl BearerVerifier for JwtVerifier {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+
     use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+    use p521::ecdsa::signature::Signer;
     use ring::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
 
@@ -191,6 +218,65 @@ mod tests {
         verifier
             .verify(&token, Wall(1_000_000))
             .map(|it| it.principal.to_string())
+    }
+
+    /// A verifier whose provider gives these responses, one for each connection.
+    fn served(responses: Vec<(u16, String)>) -> Result<JwtVerifier> {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/keys", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for ((status, body), socket) in responses.into_iter().zip(listener.incoming()) {
+                let mut socket = socket.unwrap();
+                BufReader::new(&socket)
+                    .lines()
+                    .find(|it| it.as_ref().unwrap().is_empty());
+                let length = body.len();
+                write!(
+                    socket,
+                    "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n{body}"
+                )
+                .unwrap();
+            }
+        });
+        JwtVerifier::new(&Properties::new([
+            (URL, &*url),
+            ("sasl.oauthbearer.expected.issuer", "idp"),
+            ("sasl.oauthbearer.expected.audience", "ottla"),
+        ]))
+    }
+
+    #[test]
+    fn a_provider_that_is_down_is_asked_until_it_is_back() {
+        let p521_key = |seed| p521::ecdsa::SigningKey::from_slice(&[seed; 65]).unwrap();
+        let point = p521_key(1).verifying_key().to_sec1_point(false);
+        let (x, y) = (
+            BASE64.encode(point.x().unwrap()),
+            BASE64.encode(point.y().unwrap()),
+        );
+        let set = json!({"keys": [{"kty": "EC", "crv": "P-521", "x": x, "y": y}]});
+        let token = |seed| {
+            let fields =
+                json!({"alg": "ES512", "iss": "idp", "aud": "ottla", "sub": "alice", "exp": 2000});
+            let signed = format!("{0}.{0}", BASE64.encode(fields.to_string()));
+            let signature: p521::ecdsa::Signature = p521_key(seed).sign(signed.as_bytes());
+            format!("{signed}.{}", BASE64.encode(signature.to_bytes()))
+        };
+        let verify =
+            |verifier: &JwtVerifier, seed| verifier.verify(&token(seed), Wall(0)).map(drop);
+
+        let unreachable = served(vec![]).unwrap();
+        assert!(verify(&unreachable, 1).unwrap_err().contains("no keys"));
+        let late = served(vec![(503, String::new()), (200, set.to_string())]).unwrap();
+        let start = std::time::Instant::now();
+        while late.keys.get().is_empty() {
+            assert!(start.elapsed() < Duration::from_secs(120));
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        assert_eq!(verify(&late, 1), Ok(()));
+        assert!(verify(&late, 2).unwrap_err().contains("signature"));
+        for wrong in [(404, String::new()), (200, "<html>".to_owned())] {
+            assert!(served(vec![wrong]).is_err());
+        }
     }
 
     #[test]

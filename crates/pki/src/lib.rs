@@ -13,7 +13,7 @@
 //! # anyhow::Ok(())
 //! ```
 //!
-//! Keys and certificates are PEM. Their files are read again while the program runs. No error
+//! Stores are PEM, JKS or PKCS12. Their files are read again while the program runs. No error
 //! contains a secret.
 
 #![allow(
@@ -23,22 +23,30 @@
 )]
 
 mod acceptor;
+mod certificate;
 mod connector;
+mod crypto;
 mod expiry;
+mod failure;
 mod jaas;
 mod jwks;
 mod jwt;
 mod login;
 mod names;
 mod properties;
+mod proxy;
 mod reloading;
 mod stores;
+mod trust;
 mod web;
 
 pub use acceptor::Acceptor;
 pub use connector::Connector;
 pub use jaas::Jaas;
 pub use jwt::JwtVerifier;
-pub use login::{Protocol, credentials, dialer};
+pub use login::{Protocol, credentials, dialer, node_credentials};
 pub use properties::Properties;
 pub use web::web_client;
+
+#[cfg(test)]
+mod tests;

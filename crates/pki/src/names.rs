@@ -2,9 +2,11 @@
 
 use anyhow::{Context as _, Result};
 use der::asn1::{AnyRef, ObjectIdentifier};
-use der::{Encode, Reader, SliceReader, Tag, Tagged};
+use der::{Encode, Tag, Tagged};
 use regex_bites::Regex;
 use rustls::pki_types::CertificateDer;
+
+use crate::certificate::{Certificate, Names, elements};
 
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
@@ -20,7 +22,7 @@ const KEYWORDS: [(&str, &str); 9] = [
 
 /// The subject as Java writes it (RFC 2253), so that ACLs from Kafka stay valid.
 pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+    let certificate = Certificate::parse(certificate)?;
     let mut parts = Vec::new();
     for set in elements(certificate.subject())?.iter().rev() {
         let attributes: Option<Vec<_>> =
@@ -32,18 +34,18 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
 
 /// Whether a client that connects to `host` finds that name in the certificate.
 pub(crate) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let Some(readable) =
+        Certificate::parse(certificate).and_then(|it| it.readable(Names::OrCommonName))
+    else {
+        return false;
+    };
     match (
-        webpki::EndEntityCert::try_from(certificate),
+        webpki::EndEntityCert::try_from(&readable.der),
         host.try_into(),
     ) {
         (Ok(certificate), Ok(name)) => certificate.verify_is_valid_for_subject_name(&name).is_ok(),
         _ => false,
     }
-}
-
-pub(crate) fn elements(bytes: &[u8]) -> Option<Vec<AnyRef<'_>>> {
-    let mut reader = SliceReader::new(bytes).ok()?;
-    std::iter::from_fn(|| (!reader.is_finished()).then(|| reader.decode().ok())).collect()
 }
 
 fn attribute(pair: AnyRef<'_>) -> Option<String> {

@@ -26,15 +26,29 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         read: impl Fn() -> Result<S> + Send + 'static,
         build: impl Fn(&S) -> Result<T> + Send + 'static,
     ) -> Result<Reloading<T>> {
-        let mut source = read()?;
-        let current = Arc::new(Mutex::new(Arc::new(build(&source)?)));
+        let source = read()?;
+        let value = build(&source)?;
+        Reloading::starting_with(value, Some(source), what, period, read, build)
+    }
+
+    /// Without the `source` of `value`, it reads soon, and until that works.
+    pub fn starting_with<S: PartialEq + Send + 'static>(
+        value: T,
+        mut source: Option<S>,
+        what: &'static str,
+        period: Duration,
+        read: impl Fn() -> Result<S> + Send + 'static,
+        build: impl Fn(&S) -> Result<T> + Send + 'static,
+    ) -> Result<Reloading<T>> {
+        let mut wait = if source.is_some() { period } else { 2 * PAUSE };
+        let current = Arc::new(Mutex::new(Arc::new(value)));
         let (shared, (wake, woken)) = (current.clone(), mpsc::sync_channel(1));
         let mut reload = move || {
             let new = read()?;
-            if new != source {
+            if Some(&new) != source.as_ref() {
                 let value = Arc::new(build(&new)?);
                 *shared.lock().expect("no holder of this lock panics") = value;
-                source = new;
+                source = Some(new);
                 tracing::info!("loaded new {what}");
             }
             anyhow::Ok(())
@@ -42,7 +56,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         std::thread::Builder::new()
             .name("reload".into())
             .spawn(move || {
-                let (mut reported, mut reported_at, mut wait) = (None, Instant::now(), period);
+                let (mut reported, mut reported_at) = (None, Instant::now());
                 while woken.recv_timeout(wait.saturating_sub(PAUSE))
                     != Err(RecvTimeoutError::Disconnected)
                 {

@@ -133,7 +133,8 @@ impl Failure {
             }
             // With TLS 1.3 the broker judges the client's certificate after the client's handshake.
             Error::Denied { why, .. } | Error::Protocol { detail: why, .. }
-                if why.contains("CertificateRequired") || why.contains("UnknownCA") =>
+                if why.contains("CertificateRequired")
+                    || why.contains("this side's certificate") =>
             {
                 let next =
                     "set ssl.keystore.location to a key and a certificate that the broker trusts";

@@ -37,20 +37,20 @@ keys! {
         "How a server's name is checked against its certificate." Implemented;
     "ssl.engine.factory.class" Class null [Any] Low PerBroker
         "The Java class that makes TLS engines." Refused(JVM);
-    "ssl.key.password" Password null [Any] Medium PerBroker
-        "The password of the private key." Refused(PEM);
+    "ssl.key.password" Password null [Any] Medium ReadOnly
+        "The password of the private key." Implemented;
     "ssl.keymanager.algorithm" String "SunX509" [Any] Medium PerBroker
-        "The Java name of the key manager." Refused(JVM);
+        "The Java name of the key manager." NoEffect("Ottla uses the first key of the key store.");
     "ssl.keystore.certificate.chain" Password null [Any] Medium ReadOnly
         "The certificate chain, as PEM." Implemented;
     "ssl.keystore.key" Password null [Any] Medium ReadOnly
         "The private key, as PEM." Implemented;
     "ssl.keystore.location" String null [Any] Medium ReadOnly
         "The file with key and certificates." Implemented;
-    "ssl.keystore.password" Password null [Any] Medium PerBroker
-        "The password of that file." Refused(PEM);
+    "ssl.keystore.password" Password null [Any] Medium ReadOnly
+        "The password of that file." Implemented;
     "ssl.keystore.type" String "JKS" [Any] Medium ReadOnly
-        "The format of that file." Partly("Ottla reads only PEM, also if this is not set.");
+        "The format of that file. Ottla recognises PEM, JKS and PKCS12 by the content, whatever this says." Implemented;
     "ssl.principal.mapping.rules" String "DEFAULT" [Any] Low ReadOnly
         "How a certificate's name becomes a principal." Implemented;
     "ssl.protocol" String "TLSv1.3" [Any] Medium PerBroker
@@ -58,15 +58,15 @@ keys! {
     "ssl.provider" String null [Any] Medium PerBroker
         "The Java security provider for TLS." Refused(JVM);
     "ssl.secure.random.implementation" String null [Any] Low PerBroker
-        "The Java generator of random numbers for TLS." Refused(JVM);
+        "The Java generator of random numbers for TLS." NoEffect("Ottla uses that of the operating system.");
     "ssl.trustmanager.algorithm" String "PKIX" [Any] Medium PerBroker
         "The Java name of the trust manager." Refused(JVM);
     "ssl.truststore.certificates" Password null [Any] Medium ReadOnly
         "Trusted certificates, as PEM." Implemented;
     "ssl.truststore.location" String null [Any] Medium ReadOnly
         "The file with trusted certificates." Implemented;
-    "ssl.truststore.password" Password null [Any] Medium PerBroker
-        "The password of that file." Refused(PEM);
+    "ssl.truststore.password" Password null [Any] Medium ReadOnly
+        "The password of that file." Implemented;
     "ssl.truststore.type" String "JKS" [Any] Medium ReadOnly
-        "The format of that file." Partly("Ottla reads only PEM, also if this is not set.");
+        "The format of that file. Ottla recognises PEM, JKS and PKCS12 by the content, whatever this says." Implemented;
 }

@@ -3,8 +3,6 @@
 pub(super) const LATER: &str = "Ottla does not have this yet.";
 pub(super) const NODE_LOGIN: &str =
     "Nodes authenticate to each other with SCRAM, PLAIN or certificates.";
-pub(super) const PEM: &str =
-    "Ottla reads PEM without a password; `openssl pkcs12 -nodes` converts a store.";
 pub(super) const JVM: &str = "Ottla loads no Java classes.";
 pub(super) const THREADS: &str = "Ottla runs one shard per core.";
 pub(super) const PURGATORY: &str = "Ottla has no purgatory.";

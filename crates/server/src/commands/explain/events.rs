@@ -74,7 +74,7 @@ pub(super) const EVENTS: &[Event] = events! {
         "Repair the disk, then restart the node. Do not delete the journal.";
     "journal_paused" "The node cannot write its journal. Each log syncs its own files, which is slower and loses nothing."
         "Check the free space and the health of the disk. The node tries again by itself.";
-    "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use."
+    "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use. A node that has no keys of its identity provider yet refuses tokens."
         "Correct the file or the server that the message names. The node tries again.";
     "leader_cut_off" "A leader hears neither from the controller nor from one of its followers, so another broker may lead by now. It serves its committed records, but refuses producers and questions about the end of the log."
         "Check the network between the nodes, and start the nodes that are down. The leader then goes on by itself.";

@@ -13,9 +13,10 @@ const MODE: &str = "ottla.console.mode";
 const HOSTS: &str = "ottla.console.hosts";
 
 /// No key store is among them: with the node's certificate, a user would be the node.
-const TRUST_KEYS: [&str; 6] = [
+const TRUST_KEYS: [&str; 7] = [
     "ssl.truststore.location",
     "ssl.truststore.certificates",
+    "ssl.truststore.password",
     "ssl.truststore.type",
     "ssl.endpoint.identification.algorithm",
     "ssl.enabled.protocols",

@@ -74,7 +74,10 @@ pub(super) fn check(settings: &Settings, config: &BrokerConfig, is_strict: bool)
             ));
         }
     }
-    for path in secret_files(settings) {
+    let mut files = secret_files(settings);
+    let has_sasl = (config.security.listeners.values()).any(|it| it.sasl.is_some());
+    files.extend(pki::Jaas::file().filter(|_| has_sasl));
+    for path in files {
         if path
             .metadata()
             .is_ok_and(|it| it.permissions().mode() & 0o006 != 0)

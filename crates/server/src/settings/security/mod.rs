@@ -35,6 +35,7 @@ const PROMISES: &[(&str, &str)] = &[
         "a listener with SSL; for SASL_SSL, write listener.name.NAME. in front",
     ),
     ("ssl.keystore.", "a listener with SSL or SASL_SSL"),
+    ("ssl.key.password", "a listener with SSL or SASL_SSL"),
     (
         "sasl.enabled.mechanisms",
         "a listener with SASL_SSL or SASL_PLAINTEXT",
@@ -81,7 +82,7 @@ pub(crate) fn configure(settings: &Settings, config: &mut BrokerConfig) -> Resul
             listener.tls = Some(acceptor);
         }
         if protocol.has_sasl {
-            listener.sasl = Some(sasl(&own).with_context(context)?);
+            listener.sasl = Some(sasl(name, &own).with_context(context)?);
         }
         config.security.listeners.insert(name.clone(), listener);
     }
@@ -162,14 +163,18 @@ fn authorizer(properties: &Properties) -> Result<Option<Authorizer>> {
         .context("super.users")
 }
 
-fn sasl(listener: &Properties) -> Result<SaslConfig> {
+fn sasl(listener_name: &str, listener: &Properties) -> Result<SaslConfig> {
     let mut config = SaslConfig::new(&[]);
     for name in listener.list("sasl.enabled.mechanisms") {
         let mechanism = Mechanism::parse(name)
             .map_err(Error::msg)
             .context("sasl.enabled.mechanisms")?;
         let own = listener.under(name);
-        let Jaas(options) = Jaas::of(&own)?;
+        let jaas = match mechanism {
+            // Its users are in the cluster, so it needs no JAAS file.
+            Mechanism::Scram(_) => Jaas::of(&own)?,
+            _ => Jaas::of_listener(&own, listener_name, mechanism)?,
+        };
         if let Some(class) = own.get("sasl.server.callback.handler.class") {
             ensure!(
                 class == TOKEN_VALIDATOR,
@@ -181,14 +186,16 @@ fn sasl(listener: &Properties) -> Result<SaslConfig> {
                 let user = |(key, password): (&String, &String)| {
                     Some((key.strip_prefix("user_")?.to_owned(), Secret::new(password)))
                 };
-                config.passwords = options.iter().filter_map(user).collect();
+                config.passwords = jaas.0.iter().filter_map(user).collect();
                 ensure!(
                     !config.passwords.is_empty(),
-                    "PLAIN has no users: add user_NAME=\"PASSWORD\" to {}",
+                    "PLAIN has no users: add user_NAME=\"PASSWORD\" to {}, or to the PlainLoginModule in the JAAS file of KAFKA_OPTS",
                     own.full_name("sasl.jaas.config")
                 );
             }
-            Mechanism::OAuthBearer => config.bearer = Some(Arc::new(JwtVerifier::new(&own)?)),
+            Mechanism::OAuthBearer => {
+                config.bearer = Some(Arc::new(JwtVerifier::with_jaas(&own, &jaas)?))
+            }
             Mechanism::Scram(_) => {}
         }
         config.mechanisms.push(mechanism);

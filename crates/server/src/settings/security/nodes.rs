@@ -110,7 +110,7 @@ impl Logins<'_> {
                 mechanism != Mechanism::OAuthBearer,
                 "nodes log in with SCRAM, PLAIN or certificates, not with {name}"
             );
-            let login = pki::credentials(mechanism, &properties.under(name))?;
+            let login = pki::node_credentials(mechanism, &properties.under(name), listener)?;
             if let Some(sasl) = &config.security.listener(listener).sasl {
                 ensure!(
                     sasl.mechanisms.contains(&mechanism),
@@ -120,7 +120,7 @@ impl Logins<'_> {
                     || sasl.passwords.get(&login.user) == Some(&login.secret);
                 ensure!(
                     is_known,
-                    "sasl.jaas.config needs user_{} with the same password",
+                    "sasl.jaas.config or the JAAS file needs user_{} with the same password",
                     login.user
                 );
             }
