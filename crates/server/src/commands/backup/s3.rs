@@ -34,6 +34,20 @@ struct Signer {
     region: String,
 }
 
+/// Amazon's separate clouds have their own domains.
+fn amazon_host(region: &str) -> String {
+    let domains = [
+        ("cn-", "amazonaws.com.cn"),
+        ("eusc-", "amazonaws.eu"),
+        ("eu-isoe-", "cloud.adc-e.uk"),
+        ("us-iso-", "c2s.ic.gov"),
+        ("us-isob-", "sc2s.sgov.gov"),
+        ("us-isof-", "csp.hci.ic.gov"),
+    ];
+    let own = domains.iter().find(|(start, _)| region.starts_with(start));
+    format!("s3.{region}.{}", own.map_or("amazonaws.com", |it| it.1))
+}
+
 impl Bucket {
     /// `path` is `BUCKET/PREFIX`.
     pub fn from_environment(path: &str) -> Result<Bucket> {
@@ -55,7 +69,7 @@ impl Bucket {
             region: variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or("us-east-1".into()),
         };
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
-        let amazon = format!("s3.{}.amazonaws.com", signer.region);
+        let amazon = amazon_host(&signer.region);
         let url = match variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
             Some(endpoint) => format!("{}/{name}", endpoint.trim_end_matches('/')),
             // Amazon's certificate does not cover a host name with more dots.
@@ -249,6 +263,16 @@ fn encode(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_region_chooses_the_domain() {
+        assert_eq!(amazon_host("eu-west-1"), "s3.eu-west-1.amazonaws.com");
+        assert_eq!(amazon_host("cn-north-1"), "s3.cn-north-1.amazonaws.com.cn");
+        assert_eq!(
+            amazon_host("eusc-de-east-1"),
+            "s3.eusc-de-east-1.amazonaws.eu"
+        );
+    }
 
     #[test]
     fn a_part_of_a_listing_is_not_the_whole() {
