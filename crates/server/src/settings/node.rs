@@ -307,15 +307,18 @@ fn connections_per_ip_overrides(settings: &Settings) -> Result<BTreeMap<IpAddr, 
     const KEY: &str = "max.connections.per.ip.overrides";
     let mut overrides = BTreeMap::new();
     for item in cluster::list(settings, KEY) {
-        let parsed = item.rsplit_once(':').and_then(|(host, count)| {
-            Some((
-                (host.trim_matches(['[', ']']), 0).to_socket_addrs().ok()?,
-                count.parse::<usize>().ok()?,
-            ))
-        });
-        let (addresses, count) = parsed
-            .with_context(|| format!("{KEY}: `{item}` is not HOST:NUMBER with a known host"))?;
-        overrides.extend(addresses.map(|it| (it.ip().to_canonical(), count)));
+        let (host, count) = (item.rsplit_once(':'))
+            .and_then(|(host, count)| Some((host, count.parse::<usize>().ok()?)))
+            .filter(|(host, _)| !host.is_empty())
+            .with_context(|| format!("{KEY}: `{item}` is not HOST:NUMBER"))?;
+        match (host.trim_matches(['[', ']']), 0).to_socket_addrs() {
+            Ok(found) => overrides.extend(found.map(|it| (it.ip().to_canonical(), count))),
+            // DNS can be down, and must not keep the node down.
+            Err(error) => tracing::warn!(
+                event = "config_warning",
+                "{KEY}: `{item}` has no effect until the next start, because the host has no address ({error}): write its address"
+            ),
+        }
     }
     Ok(overrides)
 }
