@@ -127,7 +127,7 @@ class Session:
         )
 
     def versions(self):
-        """BrokerApiVersionsCommand: the client can use every API of the broker."""
+        """BrokerApiVersionsCommand: the client can use the APIs of the broker."""
         out = tool("BrokerApiVersionsCommand", *self.at)
         want(
             out,
@@ -137,7 +137,8 @@ class Session:
             r"ApiVersions\(18\): 0 to \d \[usable: \d\]",
             r"CreateTopics\(19\): 2 to 7 \[usable: 7\]",
         )
-        lack(out, r"UNKNOWN\(")
+        # The tools of Kafka 4.3 do not know the two APIs that 4.4 adds.
+        lack(out, r"UNKNOWN\((?!9[34]\))")
         if len(re.findall(r"\[usable: \d+\]", out)) < 30:
             raise Wrong(f"fewer than 30 usable APIs: {out}")
 
