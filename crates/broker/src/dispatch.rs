@@ -85,7 +85,7 @@ apis! {
     DescribeGroupsRequest 0..=6, MIB => describe_groups::handle;
     ListGroupsRequest 0..=5, 64 * KIB => list_groups::handle;
     SaslHandshakeRequest 0..=1, 4 * KIB => sasl::handshake;
-    ApiVersionsRequest 0..=4, 4 * KIB => api_versions::handle;
+    ApiVersionsRequest 0..=5, 4 * KIB => api_versions::handle;
     CreateTopicsRequest 2..=7, 8 * MIB => topics::create;
     DeleteTopicsRequest 1..=6, 8 * MIB => topics::delete;
     DeleteRecordsRequest 0..=2, 8 * MIB => delete_records::handle;
@@ -95,7 +95,7 @@ apis! {
     AddOffsetsToTxnRequest 0..=4, 128 * KIB => add_offsets_to_txn::handle;
     EndTxnRequest 0..=5, 128 * KIB => end_txn::handle;
     WriteTxnMarkersRequest 1..=2, 16 * MIB => write_txn_markers::handle;
-    TxnOffsetCommitRequest 0..=5, 16 * MIB => txn_offset_commit::handle;
+    TxnOffsetCommitRequest 0..=6, 16 * MIB => txn_offset_commit::handle;
     DescribeAclsRequest 1..=3, 64 * KIB => acls::describe;
     CreateAclsRequest 1..=3, 8 * MIB => acls::create;
     DeleteAclsRequest 1..=3, MIB => acls::delete;
@@ -109,7 +109,7 @@ apis! {
     RenewDelegationTokenRequest 1..=2, 4 * KIB => delegation_tokens::set_expiry;
     ExpireDelegationTokenRequest 1..=2, 4 * KIB => delegation_tokens::set_expiry;
     DescribeDelegationTokenRequest 1..=3, 64 * KIB => delegation_tokens::describe;
-    DeleteGroupsRequest 0..=2, MIB => delete_groups::handle;
+    DeleteGroupsRequest 0..=3, MIB => delete_groups::handle;
     ElectLeadersRequest 0..=2, MIB => cluster_admin::elect_leaders;
     IncrementalAlterConfigsRequest 0..=1, 8 * MIB => alter_configs::incremental;
     AlterPartitionReassignmentsRequest 0..=1, 4 * MIB => cluster_admin::alter_reassignments;
@@ -155,11 +155,13 @@ apis! {
     WriteShareGroupStateRequest 0..=1, 0 => share_state::handle;
     DeleteShareGroupStateRequest 0..=0, MIB => share_state::handle;
     ReadShareGroupStateSummaryRequest 0..=1, MIB => share_state::handle;
-    StreamsGroupHeartbeatRequest 0..=0, MIB => streams_groups::heartbeat;
-    StreamsGroupDescribeRequest 0..=0, MIB => streams_groups::describe;
+    StreamsGroupHeartbeatRequest 0..=1, MIB => streams_groups::heartbeat;
+    StreamsGroupDescribeRequest 0..=1, MIB => streams_groups::describe;
     DescribeShareGroupOffsetsRequest 0..=1, 256 * KIB => share_offsets::describe;
     AlterShareGroupOffsetsRequest 0..=0, MIB => share_offsets::alter;
     DeleteShareGroupOffsetsRequest 0..=0, MIB => share_offsets::delete;
+    StreamsGroupTopologyDescriptionUpdateRequest 0..=0, MIB => streams_groups::update_description;
+    UnregisterControllerRequest 0..=0, 4 * KIB => cluster_admin::unregister_controller;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

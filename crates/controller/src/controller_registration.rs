@@ -1,7 +1,11 @@
 //! ControllerRegistration (key 70): a controller tells its addresses and the features it supports.
+//! UnregisterController (key 94) ends that registration (KIP-1312).
 
 use metadata::{BrokerEndpoint, ControllerRegistration};
-use protocol::{ControllerRegistrationRequest, ControllerRegistrationResponse};
+use protocol::{
+    ControllerRegistrationRequest, ControllerRegistrationResponse, UnregisterControllerRequest,
+    UnregisterControllerResponse,
+};
 use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
@@ -9,7 +13,7 @@ use crate::decided::is_small;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
 
-/// Kafka 4.3 has no record that ends such a registration, so their number is limited.
+/// A registration stays until an operator ends it, so their number is limited.
 const CONTROLLERS_MAX: usize = 256;
 
 impl Controller {
@@ -38,6 +42,30 @@ impl Controller {
             error_message,
         }
     }
+
+    pub(crate) fn unregister_controller(
+        &self,
+        request: &UnregisterControllerRequest,
+        draft: &mut Draft,
+    ) -> UnregisterControllerResponse {
+        let id = BrokerId(request.controller_id);
+        let unregistered = if id == self.image.node_id() || self.voters.contains(&id) {
+            let why = format!("Controller {id} is a voter. Remove it from the quorum first.");
+            Err(Refused::request(why))
+        } else if self.image.controllers().any(|it| it.id == id) {
+            draft.push(ControllerRegistration::tombstone(id).to_record().into());
+            Ok(())
+        } else {
+            let why = format!("Controller {id} is not registered.");
+            Err(Refused::new(ErrorCode(136), why))
+        };
+        let (error_code, error_message) = fields(unregistered);
+        UnregisterControllerResponse {
+            throttle_time_ms: 0,
+            error_code,
+            error_message,
+        }
+    }
 }
 
 fn registration_of(
@@ -47,7 +75,7 @@ fn registration_of(
     if request.controller_id < 0 {
         return Err(invalid("A node id cannot be negative.".into()));
     }
-    Ok(ControllerRegistration {
+    let registration = ControllerRegistration {
         id: BrokerId(request.controller_id),
         incarnation_id: request.incarnation_id,
         endpoints: (request.listeners.iter())
@@ -55,5 +83,9 @@ fn registration_of(
             .collect::<Result<_, _>>()
             .map_err(invalid)?,
         features: request.features.iter().map(Into::into).collect(),
-    })
+    };
+    if registration.is_tombstone() {
+        return Err(invalid("The registration is empty.".into()));
+    }
+    Ok(registration)
 }

@@ -77,7 +77,8 @@ use protocol::{
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, NoOpRecord, RenewDelegationTokenRequest,
     RenewDelegationTokenResponse, Str, UnregisterBrokerRequest, UnregisterBrokerResponse,
-    UpdateFeaturesRequest, UpdateFeaturesResponse,
+    UnregisterControllerRequest, UnregisterControllerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
 };
 use security::Secret;
 use security::sasl::scram::Credential;
@@ -140,6 +141,8 @@ apis! {
     UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse: unregister_broker;
     RegisterController(ControllerRegistrationRequest) -> ControllerRegistrationResponse:
         register_controller;
+    UnregisterController(UnregisterControllerRequest) -> UnregisterControllerResponse:
+        unregister_controller;
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse:
         assign_replicas_to_dirs;
     CreateAcls(CreateAclsRequest) -> CreateAclsResponse: create_acls;

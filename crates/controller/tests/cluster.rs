@@ -195,6 +195,7 @@ fn a_level_needs_the_support_of_every_voter() {
     let mut host = Host::cluster(&[]);
     host.call(ControllerRegistrationRequest {
         controller_id: 9,
+        incarnation_id: types::Uuid([9; 16]),
         ..Default::default()
     });
     let feature_updates = vec![FeatureUpdateKey {
@@ -269,6 +270,7 @@ fn reassignments_and_controllers_are_limited() {
     for controller_id in 0..300 {
         host.call(ControllerRegistrationRequest {
             controller_id,
+            incarnation_id: types::Uuid([9; 16]),
             ..Default::default()
         });
     }

@@ -50,7 +50,11 @@ impl Image {
                 let what = format!("controller {}", r.controller_id);
                 let new = ControllerRegistration::from_record(r)
                     .map_err(|why| ImageError::Invalid { what, why })?;
-                self.controllers.insert(new.id, Arc::new(new));
+                if new.is_tombstone() {
+                    self.controllers.remove(&new.id);
+                } else {
+                    self.controllers.insert(new.id, Arc::new(new));
+                }
                 Ok(())
             }
             MetadataRecord::FenceBrokerRecord(r) => {

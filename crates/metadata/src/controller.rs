@@ -15,6 +15,25 @@ pub struct ControllerRegistration {
 }
 
 impl ControllerRegistration {
+    /// The empty registration, which ends that of controller `id`.
+    ///
+    /// Kafka's record for this needs metadata version 4.4. A node that does not know tombstones
+    /// keeps a controller without addresses and features, which is harmless: it has no vote.
+    #[must_use]
+    pub fn tombstone(id: BrokerId) -> ControllerRegistration {
+        ControllerRegistration {
+            id,
+            incarnation_id: Uuid::ZERO,
+            endpoints: Vec::new(),
+            features: Vec::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_tombstone(&self) -> bool {
+        *self == ControllerRegistration::tombstone(self.id)
+    }
+
     /// # Errors
     /// A security protocol does not exist.
     pub fn from_record(

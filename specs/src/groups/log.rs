@@ -107,7 +107,12 @@ fn play(actions: &[Action]) {
                 request,
             }
             .into()),
-            Action::Stage => ask(TxnOffsetCommit { producer, request }.into()),
+            Action::Stage => ask(TxnOffsetCommit {
+                version: 5,
+                producer,
+                request,
+            }
+            .into()),
             Action::Fetch => ask(fetch(false).into()),
             Action::Marker if log.leads => {
                 let marker = EndTransactionMarker {

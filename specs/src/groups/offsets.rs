@@ -95,6 +95,7 @@ impl State {
         let request = commit(&Str::new(), -1, 0, offset);
         let staged = |id, request| {
             TxnOffsetCommit {
+                version: 5,
                 producer: Producer::new(id, 0),
                 request,
             }

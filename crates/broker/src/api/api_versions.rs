@@ -22,15 +22,14 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsReques
             &request.client_software_version,
         ];
         if software.iter().any(|name| !is_software_name(name)) {
-            let response = ApiVersionsResponse {
-                error_code: ErrorCode::INVALID_REQUEST.0,
-                ..Default::default()
-            };
-            return call.to.now(&response);
+            return call.to.now(&refused(ErrorCode::INVALID_REQUEST));
         }
         let software = software.map(|part| &**part).join(" ");
         tracing::debug!(connection = call.peer.id, software, "client software");
         call.peer.software = Some(software);
+    }
+    if let Err(error) = check_destination(&call, &request) {
+        return call.to.now(&refused(error));
     }
     let mut response = answer(call.context, call.to.version);
     let is_offered = offers(&call.context.config, call.peer);
@@ -48,6 +47,31 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsReques
             .retain(|it| !telemetry.contains(&it.api_key));
     }
     call.to.now(&response)
+}
+
+/// Since version 5, a client can name the cluster and the node that it expects at this address. If
+/// the address belongs to another node, the client returns to its bootstrap servers (KIP-1242).
+fn check_destination<E: Env>(
+    call: &Call<'_, E>,
+    request: &ApiVersionsRequest,
+) -> Result<(), ErrorCode> {
+    let context = call.context;
+    match (request.cluster_id.as_deref(), request.node_id) {
+        (None, -1) => Ok(()),
+        (None, _) | (_, -1) => Err(ErrorCode::INVALID_REQUEST),
+        (Some(cluster_id), node_id) => {
+            let is_here = node_id == context.config.node_id.0
+                && cluster_id == context.controller.quorum.cluster_id.as_str();
+            is_here.then_some(()).ok_or(ErrorCode::REBOOTSTRAP_REQUIRED)
+        }
+    }
+}
+
+fn refused(error: ErrorCode) -> ApiVersionsResponse {
+    ApiVersionsResponse {
+        error_code: error.0,
+        ..Default::default()
+    }
 }
 
 /// The answer to a version that is too new: version 0, an error, and what is spoken, so that the client

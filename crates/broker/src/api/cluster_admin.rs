@@ -1,5 +1,5 @@
-//! ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments, UpdateFeatures and
-//! UnregisterBroker (keys 43, 45, 46, 57, 64). The controller decides.
+//! ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments, UpdateFeatures,
+//! UnregisterBroker and UnregisterController (keys 43, 45, 46, 57, 64, 94). The controller decides.
 //!
 //! Without a controller, or if its disk is full, the whole response has that error.
 
@@ -8,16 +8,16 @@ use protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
     ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-    UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
-    UpdateFeaturesResponse,
+    UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
+    UnregisterControllerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
 use super::Call;
 use crate::answer::Reply;
 use crate::guard::{Access, Alter, needs};
 
-needs!(AlterPartitionReassignmentsRequest, UpdateFeaturesRequest, UnregisterBrokerRequest:
-    only Alter on Cluster);
+needs!(AlterPartitionReassignmentsRequest, UpdateFeaturesRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest: only Alter on Cluster);
 needs!(ListPartitionReassignmentsRequest: only Describe on Cluster);
 needs!(ElectLeadersRequest: Alter on Cluster);
 
@@ -41,6 +41,7 @@ handlers! {
     list_reassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse;
     update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse, audit_features;
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse, audit_removal;
+    unregister_controller(UnregisterControllerRequest) -> UnregisterControllerResponse, audit_controller_removal;
 }
 
 fn audit_moves(access: &Access, request: &AlterPartitionReassignmentsRequest) {
@@ -67,6 +68,13 @@ fn audit_features(access: &Access, request: &UpdateFeaturesRequest) {
 
 fn audit_removal(access: &Access, request: &UnregisterBrokerRequest) {
     access.audit(format_args!("unregister broker {}", request.broker_id));
+}
+
+fn audit_controller_removal(access: &Access, request: &UnregisterControllerRequest) {
+    access.audit(format_args!(
+        "unregister controller {}",
+        request.controller_id
+    ));
 }
 
 pub(crate) async fn elect_leaders<E: Env>(

@@ -1,4 +1,8 @@
-//! StreamsGroupHeartbeat and StreamsGroupDescribe (keys 88, 89), for groups of KIP-1071.
+//! StreamsGroupHeartbeat, StreamsGroupDescribe and StreamsGroupTopologyDescriptionUpdate (keys 88,
+//! 89, 93), for groups of KIP-1071.
+//!
+//! Kafka stores the descriptions of topologies (KIP-1331) only with a plugin. Like Kafka without
+//! one, Ottla asks no member for a description, refuses updates, and reports that none is stored.
 
 use env::Env;
 use group::{DescribeStreamsGroup, StreamsAnswer, StreamsGroupHeartbeat};
@@ -7,6 +11,7 @@ use protocol::streams_group_describe_response::DescribedGroup;
 use protocol::{
     CreateTopicsRequest, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
 use types::ErrorCode;
 
@@ -20,9 +25,13 @@ use crate::guard::{Access, Create, Meter, Read, needs};
 
 needs!(StreamsGroupHeartbeatRequest: Read on Group, Describe on Topic, Create on Topic, Create on Cluster);
 needs!(StreamsGroupDescribeRequest: Describe on Group, Describe on Topic);
+needs!(StreamsGroupTopologyDescriptionUpdateRequest: Read on Group);
 
 /// The next heartbeat after internal topics were created. It gets the tasks.
 const CREATED_INTERVAL_MS: i32 = 250;
+
+/// The `TopologyDescriptionStatus` of a group without a stored description.
+const NOT_STORED: i8 = 1;
 
 pub(crate) async fn heartbeat<E: Env>(
     call: Call<'_, E>,
@@ -141,11 +150,39 @@ pub(crate) async fn describe<E: Env>(
         ask,
     )
     .await;
+    let wants_description = request.include_topology_description;
     call.to.later(async move {
+        let mut groups = groups.await;
+        for group in &mut groups {
+            if wants_description && group.error_code == 0 {
+                group.topology_description_status = NOT_STORED;
+            }
+        }
         StreamsGroupDescribeResponse {
-            groups: groups.await,
+            groups,
             ..Default::default()
         }
+    })
+}
+
+pub(crate) async fn update_description<E: Env>(
+    call: Call<'_, E>,
+    request: StreamsGroupTopologyDescriptionUpdateRequest,
+) -> Reply {
+    let screened = screen_heartbeat(
+        &call,
+        &request.group_id,
+        std::iter::empty(),
+        STREAMS_VERSION,
+    );
+    let (error, error_message) = screened.err().unwrap_or_else(|| {
+        let why = "Ottla does not store topology descriptions. The application runs without them.";
+        (ErrorCode::UNSUPPORTED_VERSION, Some(Str::from_static(why)))
+    });
+    call.to.now(&StreamsGroupTopologyDescriptionUpdateResponse {
+        throttle_time_ms: 0,
+        error_code: error.0,
+        error_message,
     })
 }
 

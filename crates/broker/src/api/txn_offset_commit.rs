@@ -24,26 +24,27 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: TxnOffsetCommitRe
     let version = call.to.version;
     let writer = Writer::of_offset_commit(&request, version);
     let producer = writer.producer;
+    let commit = |request| TxnOffsetCommit {
+        version,
+        producer,
+        request,
+    };
     let mut request = plain(request);
     if let Err(error) = call
         .access
         .check(Write, TransactionalId, &writer.transactional_id)
     {
-        return call.to.now(&answer(
-            version,
-            TxnOffsetCommit { producer, request }.refusal()(error),
-        ));
+        let refuse = commit(request).refusal();
+        return call.to.now(&answer(version, refuse(error)));
     }
-    let refused = take_refused(&call, &mut request, false);
+    let refused = take_refused(&call, &mut request, version >= 6);
     if request.topics.is_empty() {
         return call.to.now(&answer(
             version,
             merge(refused, OffsetCommitResponse::default()),
         ));
     }
-    let asked =
-        coordinators::ask_in_transaction(&call, writer, TxnOffsetCommit { producer, request })
-            .await;
+    let asked = coordinators::ask_in_transaction(&call, writer, commit(request)).await;
     call.to
         .later(async move { answer(version, merge(refused, asked.await)) })
 }

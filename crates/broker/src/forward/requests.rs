@@ -23,7 +23,8 @@ routes! {
     CreateTopicsRequest, DeleteTopicsRequest, CreatePartitionsRequest, AlterConfigsRequest,
     IncrementalAlterConfigsRequest, UpdateFeaturesRequest, ElectLeadersRequest,
     AlterPartitionReassignmentsRequest, CreateAclsRequest, DeleteAclsRequest,
-    AlterUserScramCredentialsRequest, AlterClientQuotasRequest => Route::Write;
+    AlterUserScramCredentialsRequest, AlterClientQuotasRequest,
+    UnregisterControllerRequest => Route::Write;
 
     ListPartitionReassignmentsRequest => Route::Read;
 

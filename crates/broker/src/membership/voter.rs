@@ -109,15 +109,20 @@ impl<E: Env> Applicant<E> {
         // whether its listener is open.
         let is_dedicated = context.config.cluster.roles == Roles::Controller;
         let must_register = |status: &Status| is_dedicated || !status.voters.is_only(self.me);
-        let _ = context
-            .controller
-            .quorum
-            .status
-            .clone()
-            .wait_for(must_register)
-            .await;
-        let response = context.controller.insist(&self.registration()).await;
-        check(response.error_code).map_err(QuorumError::Registration)
+        let mut status = context.controller.quorum.status.clone();
+        let _ = status.wait_for(must_register).await;
+        loop {
+            let response = context.controller.insist(&self.registration()).await;
+            check(response.error_code).map_err(QuorumError::Registration)?;
+            // An operator can unregister a controller while it has no vote. If it becomes a voter
+            // again, upgrades need to know its features.
+            for is_voter in [false, true] {
+                let changed = status.wait_for(|it| it.voters.contains(self.me) == is_voter);
+                if changed.await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
     }
 
     async fn take_seat(&self) -> Result<(), ErrorCode> {

@@ -28,6 +28,7 @@ mod full_disk;
 mod gathering;
 mod handshakes;
 mod hung_disks;
+mod kafka_4_4;
 mod large_requests;
 mod log_dirs;
 mod logins;

@@ -140,6 +140,7 @@ fn refused() -> Vec<Case> {
         ReadShareGroupStateSummaryRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
         DescribeGroupsRequest [Describe Group] { r.groups = vec![GROUP]; }
         ConsumerGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
+        StreamsGroupTopologyDescriptionUpdateRequest [Read Group] { r.group_id = GROUP; }
         StreamsGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
         OffsetDeleteRequest [Delete Group, Read Topic] { r.group_id = GROUP; topic!(r.topics, name, partitions); }
         OffsetCommitRequest [Read Group, Read Topic] {
@@ -166,7 +167,7 @@ fn refused() -> Vec<Case> {
         AddOffsetsToTxnRequest [Write TransactionalId, Read Group] { (r.transactional_id, r.group_id) = (TXN, GROUP); }
         TxnOffsetCommitRequest [Write TransactionalId, Read Group, Read Topic] {
             (r.transactional_id, r.group_id) = (TXN, GROUP);
-            topic!(r.topics, name, partitions);
+            topic!(r.topics, name, partitions).topic_id = id;
         }
         EndTxnRequest [Write TransactionalId] { r.transactional_id = TXN; }
         WriteTxnMarkersRequest [Alter Cluster] { topic!(add(&mut r.markers).topics, name, partition_indexes); }
@@ -197,6 +198,7 @@ fn refused() -> Vec<Case> {
         ListPartitionReassignmentsRequest [Describe Cluster] {}
         UpdateFeaturesRequest [Alter Cluster] {}
         UnregisterBrokerRequest [Alter Cluster] {}
+        UnregisterControllerRequest [Alter Cluster] {}
         DescribeQuorumRequest [Describe Cluster] {}
         AddRaftVoterRequest [Alter Cluster] {}
         RemoveRaftVoterRequest [Alter Cluster] {}

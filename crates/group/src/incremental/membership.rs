@@ -235,6 +235,7 @@ impl<P: Protocol> Draft<'_, P> {
     }
 
     fn erase(&mut self, member_id: &Str) {
+        self.notes.streams.progress.remove(member_id);
         self.write(Change::Current(member_id.clone(), None));
         self.write(Change::Target(member_id.clone(), None));
         self.write(Change::Member(member_id.clone(), None));

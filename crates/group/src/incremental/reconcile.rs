@@ -11,9 +11,6 @@ use types::{ErrorCode, mutant, sometimes};
 use super::{Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Units};
 use crate::requests::Commit;
 
-/// Since this version, OffsetCommit has a member epoch.
-const VERSION_MEMBER_EPOCH: i16 = 9;
-
 impl<P: Protocol> Draft<'_, P> {
     /// Takes the next step for a member that reports to own `owned`. `None` means the same as
     /// before. Returns whether its assignment has changed.
@@ -104,8 +101,8 @@ impl<P: Protocol> Group<P> {
             .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         let stale = match commit {
             _ if P::classic_session_timeout_ms(member).is_some() => ErrorCode::ILLEGAL_GENERATION,
-            Commit::InTransaction => ErrorCode::ILLEGAL_GENERATION,
-            Commit::Version(VERSION_MEMBER_EPOCH..) => ErrorCode::STALE_MEMBER_EPOCH,
+            _ if commit.knows_member_epochs() => ErrorCode::STALE_MEMBER_EPOCH,
+            Commit::InTransaction(_) => ErrorCode::ILLEGAL_GENERATION,
             Commit::Version(_) => return Err(ErrorCode::UNSUPPORTED_VERSION),
         };
         let current = self.current(&request.member_id);

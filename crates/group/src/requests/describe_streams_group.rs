@@ -15,6 +15,9 @@ use crate::coordinator::GroupCoordinator;
 use crate::incremental::{AnyGroup, Group, Protocol};
 use crate::streams::{Streams, Task, by_role};
 
+/// Kafka's name for an assignor that leaves tasks where their state is (KIP-1357).
+const ASSIGNOR_NAME: &str = "sticky";
+
 /// StreamsGroupDescribe (key 89) for one group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeStreamsGroup {
@@ -30,6 +33,14 @@ impl Ask<GroupCoordinator> for DescribeStreamsGroup {
             Ok(group) => describe(group, &self.group_id, &with.core.image),
             Err(error) => self.refusal()(error),
         };
+        if let Some(live) = with.soft.live.get(&self.group_id) {
+            for member in &mut answer.members {
+                if let Some(progress) = live.notes.streams.progress.get(&member.member_id) {
+                    member.task_offsets = progress.offsets.to_vec();
+                    member.task_end_offsets = progress.end_offsets.to_vec();
+                }
+            }
+        }
         answer.error_message = message(&with, &self.group_id, Streams::NAME);
         with.out.answer(to, answer);
     }
@@ -80,6 +91,7 @@ fn describe(group: &Group<Streams>, group_id: &Str, image: &Image) -> DescribedG
         assignment_epoch: group.assignment_epoch(),
         topology: topology(group, image),
         members: members.collect(),
+        assignor_name: Some(Str::from_static(ASSIGNOR_NAME)),
         ..Default::default()
     }
 }

@@ -11,9 +11,6 @@ use crate::coordinator::{Found, GroupCoordinator, Soft};
 use crate::incremental::AnyGroup;
 use crate::record::{OffsetAndMetadata, Record};
 
-/// Since this version, there is a special error for unknown groups.
-const VERSION_GROUP_ID_NOT_FOUND: i16 = 9;
-
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommit {
     pub version: i16,
@@ -26,7 +23,15 @@ pub struct OffsetCommit {
 pub(crate) enum Commit {
     /// With this version of OffsetCommit.
     Version(i16),
-    InTransaction,
+    /// With this version of TxnOffsetCommit.
+    InTransaction(i16),
+}
+
+impl Commit {
+    /// Whether the client knows `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH` (KIP-848, KIP-1319).
+    pub fn knows_member_epochs(self) -> bool {
+        matches!(self, Commit::Version(9..) | Commit::InTransaction(6..))
+    }
 }
 
 impl Ask<GroupCoordinator> for OffsetCommit {
@@ -103,9 +108,7 @@ impl GroupCoordinator {
             ),
             // The first commit of a group without members.
             None if generation_id < 0 => Ok(()),
-            None if matches!(commit, Commit::Version(VERSION_GROUP_ID_NOT_FOUND..)) => {
-                Err(ErrorCode::GROUP_ID_NOT_FOUND)
-            }
+            None if commit.knows_member_epochs() => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => Err(ErrorCode::ILLEGAL_GENERATION),
         }
     }

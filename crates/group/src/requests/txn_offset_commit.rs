@@ -11,6 +11,7 @@ use crate::coordinator::GroupCoordinator;
 /// The host has checked the producer and its transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnOffsetCommit {
+    pub version: i16,
     pub producer: Producer,
     /// The member and the offsets, as in [`super::OffsetCommit`].
     pub request: OffsetCommitRequest,
@@ -36,7 +37,7 @@ impl Ask<GroupCoordinator> for TxnOffsetCommit {
         } else if is_anonymous || mutant!("TXN-41") {
             Ok(())
         } else {
-            core.validate_commit(soft, Commit::InTransaction, request)
+            core.validate_commit(soft, Commit::InTransaction(self.version), request)
         };
         let response = match valid {
             // Between JoinGroup and SyncGroup. A producer would take this error for a fatal one.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::streams_group_describe_response::TaskOffset;
 use protocol::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, TaskIds, TopicPartition,
 };
@@ -51,6 +52,7 @@ impl Draft<'_, Streams> {
             self.set_topology(topology::from_request(sent)?)?;
         }
         self.store(old.as_deref(), heartbeat)?;
+        self.note_progress(request)?;
         self.note_shutdown(request);
         self.update_targets();
         let has_changed = self.reconcile(member_id, owned.as_ref());
@@ -138,6 +140,23 @@ impl Draft<'_, Streams> {
             new,
             changed,
         );
+        Ok(())
+    }
+
+    /// A heartbeat leaves out a list that has not changed.
+    fn note_progress(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+        if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
+            return Ok(());
+        }
+        let all = &mut self.notes.streams.progress;
+        let mut progress = all.get(&request.member_id).cloned().unwrap_or_default();
+        if let Some(sent) = &request.task_offsets {
+            progress.offsets = task_offsets(sent)?;
+        }
+        if let Some(sent) = &request.task_end_offsets {
+            progress.end_offsets = task_offsets(sent)?;
+        }
+        all.insert(request.member_id.detached(), progress);
         Ok(())
     }
 
@@ -258,6 +277,20 @@ fn tasks(lists: [&Vec<sent::TaskIds>; 3]) -> Result<Units<Streams>, Refusal> {
         tasks.extend(ids.partitions.iter().map(|it| Task::new(role, id, *it)));
     }
     Ok(tasks.into_iter().collect())
+}
+
+fn task_offsets(sent: &[sent::TaskOffset]) -> Result<Arc<[TaskOffset]>, Refusal> {
+    let has_short_id = |it: &sent::TaskOffset| it.subtopology_id.len() <= topology::ID_BYTES_MAX;
+    require(
+        sent.len() as i64 <= INPUT_PARTITIONS_MAX && sent.iter().all(has_short_id),
+        "The member reports too many task offsets, or a subtopology id is too long.",
+    )?;
+    let offsets = sent.iter().map(|it| TaskOffset {
+        subtopology_id: it.subtopology_id.detached(),
+        partition: it.partition,
+        offset: it.offset,
+    });
+    Ok(offsets.collect())
 }
 
 /// A heartbeat leaves out what has not changed.

@@ -17,9 +17,11 @@ use std::sync::Arc;
 
 use metadata::Image;
 use protocol::offset_commit_request::OffsetCommitRequestTopic;
+use protocol::streams_group_describe_response::TaskOffset;
 use protocol::{
     Str, StreamsGroupMemberMetadataValue as Member, StreamsGroupTopologyValue as Topology,
 };
+use types::SharedMap;
 
 use crate::incremental::codec::runs;
 use crate::incremental::{Change, Group, Protocol};
@@ -54,6 +56,15 @@ pub(crate) struct Notes {
     layout: Arc<Layout>,
     /// The member that has asked all to stop. The request holds until the group is empty.
     stopped_by: Option<Str>,
+    /// What each member has reported last. Only StreamsGroupDescribe reads it.
+    pub progress: SharedMap<Str, Progress>,
+}
+
+/// For each task of a member, the sum of the offsets in its changelogs, and of their end offsets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Progress {
+    pub offsets: Arc<[TaskOffset]>,
+    pub end_offsets: Arc<[TaskOffset]>,
 }
 
 impl Protocol for Streams {

@@ -376,6 +376,7 @@ impl Story {
                     }
                     .into(),
                     id => TxnOffsetCommit {
+                        version: 5,
                         producer: Producer::new(id, 0),
                         request,
                     }

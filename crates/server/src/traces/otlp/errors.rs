@@ -139,4 +139,6 @@ error_codes! {
     DescribeShareGroupOffsetsRequest: groups.error_code, groups.topics.partitions.error_code;
     AlterShareGroupOffsetsRequest: error_code, responses.partitions.error_code;
     DeleteShareGroupOffsetsRequest: error_code, responses.error_code;
+    StreamsGroupTopologyDescriptionUpdateRequest: error_code;
+    UnregisterControllerRequest: error_code;
 }
