@@ -57,7 +57,7 @@ impl Controller {
             Ok(())
         } else {
             let why = format!("Controller {id} is not registered.");
-            Err(Refused::new(ErrorCode(136), why))
+            Err(Refused::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, why))
         };
         let (error_code, error_message) = fields(unregistered);
         UnregisterControllerResponse {

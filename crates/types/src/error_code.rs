@@ -164,6 +164,8 @@ codes! {
     132 STREAMS_TOPOLOGY_FENCED false "The supplied topology epoch is outdated."
     133 SHARE_SESSION_LIMIT_REACHED true "The limit of share sessions has been reached."
     134 GROUP_DELETION_FAILED false "The group could not be deleted."
+    135 STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED false "The topology description could not be stored."
+    136 CONTROLLER_ID_NOT_REGISTERED false "No controller with this id is registered."
 }
 
 impl ErrorCode {

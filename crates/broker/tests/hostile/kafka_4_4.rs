@@ -252,7 +252,10 @@ fn a_controller_without_a_vote_can_be_unregistered_until_it_votes_again() {
         assert_eq!(cluster.ask(via, remove.clone()).error_code, 0);
         cluster.pause(5_000);
         assert_eq!(unregister(&mut cluster, via), ErrorCode::NONE);
-        assert_eq!(unregister(&mut cluster, via), ErrorCode(136));
+        assert_eq!(
+            unregister(&mut cluster, via),
+            ErrorCode::CONTROLLER_ID_NOT_REGISTERED
+        );
         assert_eq!(cluster.ask(via, restore.clone()).error_code, 0);
         cluster.pause(5_000);
     }
