@@ -35,11 +35,7 @@ impl TokioEntropy {
     pub fn new(seed: Seed) -> io::Result<TokioEntropy> {
         let (generator, next) = match seed {
             Seed::OperatingSystem => {
-                let mut bytes = [0; 32];
-                let got =
-                    rustix::rand::getrandom(&mut bytes[..], rustix::rand::GetRandomFlags::empty())?;
-                // Up to 256 bytes are always returned at once (getrandom(2)).
-                assert_eq!(got, bytes.len(), "the kernel cut a seed short");
+                let bytes = crate::os::random_seed()?;
                 (ChaCha8Rng::from_seed(bytes), Some(AtomicU64::new(0)))
             }
             Seed::Fixed(seed) => (ChaCha8Rng::seed_from_u64(seed), None),

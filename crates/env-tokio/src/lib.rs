@@ -1,7 +1,7 @@
 //! The production implementation of [`env::Env`], on tokio and files.
 //!
 //! Sockets and timers are tokio's. Files have threads of their own ([`disk`]), because a call that waits for a disk must not
-//! block a task that waits for something else. Linux only: `O_DIRECT`, `RWF_NOWAIT` and `syncfs` are used.
+//! block a task that waits for something else. [`os`] has the calls that only Linux has, and a fallback for macOS.
 //!
 //! [`runtime`] builds everything. The most interesting part is group commit, in [`disk::sync`].
 
@@ -16,6 +16,7 @@ pub mod disk;
 pub mod entropy;
 mod names;
 pub mod net;
+pub mod os;
 mod pool;
 mod repoll;
 pub mod runtime;

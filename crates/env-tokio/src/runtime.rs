@@ -128,7 +128,7 @@ impl Signals {
     /// # Panics
     /// Outside a [`Runtime`].
     pub fn listen() -> io::Result<Signals> {
-        let hangup = match is_hangup_ignored() {
+        let hangup = match crate::os::is_hangup_ignored() {
             true => None,
             false => Some(signal(SignalKind::hangup())?),
         };
@@ -153,17 +153,6 @@ impl Signals {
             env::Either3::Third(_) => Signal::Hangup,
         }
     }
-}
-
-/// Whether this process was started with SIGHUP ignored, as `nohup` does. A handler would undo that.
-fn is_hangup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // SIGHUP is signal 1: the lowest bit.
-    ignored.is_some_and(|mask| mask & 1 != 0)
 }
 
 #[cfg(test)]

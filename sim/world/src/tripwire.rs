@@ -120,7 +120,7 @@ mod wired {
 pub use wired::{Armed, Unwatched, switch_off, take};
 
 // The unit tests link this crate a second time, as a dependency. Each symbol may exist only once.
-#[cfg(all(feature = "tripwire", not(test)))]
+#[cfg(all(feature = "tripwire", target_os = "linux", not(test)))]
 #[allow(unsafe_code, reason = "stands in for functions of the C library")]
 #[allow(missing_docs, reason = "the C library's functions, documented there")]
 mod libc_calls {

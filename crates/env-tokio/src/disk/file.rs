@@ -1,7 +1,7 @@
 //! Reading and writing an open file.
 
 use std::future::Future;
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,8 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use env::{Allocation, File, OpenMode, SyncKind};
-use rustix::fs::FallocateFlags;
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::Errno;
 
 use super::Shared;
 use super::buffers::Block;
@@ -43,7 +42,7 @@ pub(super) struct OpenFile {
     writable: bool,
     /// Set after a failed sync, and never cleared.
     dead: AtomicBool,
-    /// Cleared if the file system does not support `RWF_NOWAIT`.
+    /// Cleared if the file system cannot read from the page cache alone.
     nowait: AtomicBool,
     /// A bit for each of the last large reads: whether the page cache lacked some of it. It is [`UNREAD`] at first.
     misses: AtomicU32,
@@ -156,8 +155,8 @@ impl OpenFile {
         let mut filled = 0;
         if !self.direct {
             if self.misses.load(Ordering::Relaxed) == UNREAD {
-                // Otherwise the kernel would read megabytes ahead, at its own pace. It is only advice.
-                let _ = rustix::fs::fadvise(self.fd(), 0, None, rustix::fs::Advice::Random);
+                // Otherwise the kernel would read megabytes ahead, at its own pace.
+                self.shared.calls.advise_random_reads(self.fd());
             }
             let cached = self.read_cached(offset, block)?;
             // Threads can overwrite each other's bits. That only changes who waits.
@@ -182,8 +181,8 @@ impl OpenFile {
             let at = offset.saturating_add(filled as u64);
             // The kernel starts to read all that is missing of this part.
             let end = room.len().min(filled + LARGE_READ_BYTES);
-            let mut vector = [IoSliceMut::new(&mut room[filled..end])];
-            match rustix::io::preadv2(self.fd(), &mut vector, at, ReadWriteFlags::NOWAIT) {
+            let part = &mut room[filled..end];
+            match self.shared.calls.read_cached(self.fd(), part, at) {
                 Ok(0) if at >= self.len()? => break,
                 // Linux 5.9 and 5.10 can say this before the end of the file (readv(2)).
                 Ok(0) => return Ok(Err(filled)),
@@ -414,12 +413,9 @@ impl File for TokioFile {
             if len == 0 {
                 return Ok(());
             }
-            let flags = match allocation {
-                Allocation::Extend => FallocateFlags::empty(),
-                Allocation::KeepLength => FallocateFlags::KEEP_SIZE,
-            };
+            let calls = file.shared.calls;
             loop {
-                return match rustix::fs::fallocate(file.fd(), flags, offset, len) {
+                return match calls.allocate(file.fd(), offset, len, allocation) {
                     Err(Errno::INTR) => continue,
                     Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
                     done => Ok(done?),

@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use env::OpenMode;
 
+use crate::os;
+
 const HUGE_PAGE: usize = 2 << 20;
 /// A virtual machine can need tens of milliseconds for a new page. So the first pages are kept for
 /// many intervals, and only the others for one.
@@ -101,7 +103,7 @@ impl Region {
             return None;
         }
         // SAFETY: this is the new mapping. If the kernel refuses the advice, the pages are small.
-        unsafe { libc::madvise(mapping, len, libc::MADV_HUGEPAGE) };
+        unsafe { libc::madvise(mapping, len, os::ADVICE_FOR_BUFFERS) };
         Some(Arc::new(Region {
             mapping: NonNull::new(mapping.cast())?,
             mapped_bytes: len,
@@ -121,9 +123,7 @@ impl Region {
             Page::Present { age } if age < age_max => Page::Present { age: age + 1 },
             Page::Present { .. } if state.is_free(start..start + HUGE_PAGE) => {
                 // SAFETY: the page is in the mapping. No slot has it, and the lock keeps it so.
-                unsafe {
-                    libc::madvise(self.address(start).cast(), HUGE_PAGE, libc::MADV_DONTNEED)
-                };
+                unsafe { libc::madvise(self.address(start).cast(), HUGE_PAGE, os::ADVICE_TO_FREE) };
                 Page::Absent
             }
             unchanged => unchanged,

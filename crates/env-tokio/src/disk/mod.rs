@@ -20,7 +20,7 @@ mod sync_queue;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use env::{Disk, DiskBuffer, DiskEntry, EntryKind, OpenMode, OpenOptions};
 use rustix::fs::{FlockOperation, Mode, OFlags};
+use rustix::io::Errno;
 
 pub use self::file::TokioFile;
 
@@ -36,6 +37,7 @@ use self::buffers::Buffers;
 use self::file::OpenFile;
 use self::reclaim::Reclaimer;
 use self::sync::Volume;
+use crate::os::{self, FileCalls};
 use crate::pool::Pool;
 
 const LOCK_FILE: &str = ".lock";
@@ -99,6 +101,7 @@ pub struct TokioDisk {
 #[derive(Debug)]
 struct Shared {
     options: DiskOptions,
+    calls: &'static dyn FileCalls,
     pools: Pools,
     /// One for each of [`DiskOptions::separate_dirs`].
     separate_pools: Vec<Pools>,
@@ -123,6 +126,10 @@ impl TokioDisk {
     /// Threads are started when they are needed.
     #[must_use]
     pub fn new(options: DiskOptions) -> TokioDisk {
+        TokioDisk::with_calls(options, os::FILES)
+    }
+
+    fn with_calls(options: DiskOptions, calls: &'static dyn FileCalls) -> TokioDisk {
         let pools = || Pools {
             general: Pool::new("ottla-disk", options.threads_max, options.queue_max),
             space: Pool::new("ottla-space", 1, options.queue_max),
@@ -135,11 +142,12 @@ impl TokioDisk {
                     options.buffers_kept_bytes_max,
                     options.huge_pages_bytes_max,
                 )),
-                reclaimer: Reclaimer::new(),
+                reclaimer: Reclaimer::new(calls),
                 volumes: Mutex::default(),
                 locks: Mutex::default(),
                 open_files: Arc::default(),
                 options,
+                calls,
             }),
         }
     }
@@ -208,14 +216,15 @@ impl Shared {
             }
         }
         let direct = options.mode == OpenMode::Direct;
-        if direct {
-            flags |= OFlags::DIRECT;
-        }
         let mode = Mode::from_raw_mode(0o640);
         let fd = loop {
-            match rustix::fs::open(path, flags, mode) {
-                Err(rustix::io::Errno::INTR) => {}
-                Err(rustix::io::Errno::INVAL) if direct => {
+            let opened = match direct {
+                true => shared.calls.open_direct(path, flags, mode),
+                false => rustix::fs::open(path, flags, mode),
+            };
+            match opened {
+                Err(Errno::INTR) => {}
+                Err(Errno::INVAL | Errno::NOSYS) if direct => {
                     return Err(io::Error::new(
                         io::ErrorKind::Unsupported,
                         "this file system has no direct input and output",
@@ -245,7 +254,7 @@ impl Shared {
         if let Some(volume) = volumes.get(&device) {
             return Ok(Arc::clone(volume));
         }
-        let volume = Volume::open(directory_of(path), &self.options)?;
+        let volume = Volume::open(directory_of(path), &self.options, self.calls)?;
         volumes.insert(device, Arc::clone(&volume));
         Ok(volume)
     }
@@ -346,10 +355,10 @@ impl Disk for TokioDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.run(path, |_, path| {
+        self.run(path, |shared, path| {
             let flags = OFlags::CLOEXEC | OFlags::RDONLY | OFlags::DIRECTORY;
             let dir = rustix::fs::open(path, flags, Mode::empty())?;
-            Ok(sync::fsync(&dir)?)
+            Ok(sync::retry(|| shared.calls.sync_all(dir.as_fd()))?)
         })
     }
 

@@ -6,7 +6,6 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::os::FileCalls;
 use crate::pool::Pool;
 
 const STEP_BYTES: u64 = 2 << 20;
@@ -26,22 +26,20 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 /// How often, and how long, to wait for the readers of a file.
 const TRIES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(10);
-/// NFS and FUSE only rename a deleted file while it is open. Its directory could not be deleted meanwhile.
-const KEEP_OPEN_NAMES: [rustix::fs::FsWord; 2] = [rustix::fs::NFS_SUPER_MAGIC, 0x6573_5546];
-/// The `libc` crate lacks it.
-const F_SETSIG: libc::c_int = 10;
 
 #[derive(Debug)]
 pub(super) struct Reclaimer {
     pool: Pool,
     room: Arc<Semaphore>,
+    calls: &'static dyn FileCalls,
 }
 
 impl Reclaimer {
-    pub(super) fn new() -> Reclaimer {
+    pub(super) fn new(calls: &'static dyn FileCalls) -> Reclaimer {
         Reclaimer {
             pool: Pool::new("ottla-reclaim", 1, FILES_MAX),
             room: Arc::new(Semaphore::new(FILES_MAX)),
+            calls,
         }
     }
 
@@ -54,10 +52,11 @@ impl Reclaimer {
         let held = self.hold(path);
         unlink()?;
         if let Some((file, dir, permit)) = held {
+            let calls = self.calls;
             self.pool.push(Box::new(move || {
                 // A power loss must not bring the name back with a shorter file. After an error,
                 // closing the file frees the rest.
-                let _ = dir.sync_all().and_then(|()| shrink(&file));
+                let _ = dir.sync_all().and_then(|()| shrink(&file, calls));
                 drop((file, dir, permit));
             }));
         }
@@ -74,7 +73,7 @@ impl Reclaimer {
         if space.f_bavail.saturating_mul(space.f_frsize) < FREE_BYTES_MIN {
             return None;
         }
-        if KEEP_OPEN_NAMES.contains(&rustix::fs::statfs(path).ok()?.f_type) {
+        if !self.calls.can_hold_deleted(path) {
             return None;
         }
         let permit = Arc::clone(&self.room).try_acquire_owned().ok()?;
@@ -84,13 +83,13 @@ impl Reclaimer {
 }
 
 /// Leaves the file alone if anybody can still read it, by another name or by an open descriptor.
-fn shrink(file: &File) -> io::Result<()> {
+fn shrink(file: &File, calls: &dyn FileCalls) -> io::Result<()> {
     let meta = file.metadata()?;
     if meta.nlink() > 0 {
         return Ok(());
     }
     let mut tries = 1..;
-    while let Err(error) = check_sole_owner(file) {
+    while let Err(error) = calls.check_sole_owner(file) {
         if error.kind() != io::ErrorKind::WouldBlock || tries.next() >= Some(TRIES) {
             return Err(error);
         }
@@ -105,28 +104,10 @@ fn shrink(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Linux grants a write lease only if no other descriptor has the file open, in any process.
-fn check_sole_owner(file: &File) -> io::Result<()> {
-    // If somebody opens the file during the lease, the process gets a signal. The usual one would
-    // end it, and `SIGURG` is ignored.
-    let calls = [
-        (F_SETSIG, libc::SIGURG),
-        (libc::F_SETLEASE, libc::F_WRLCK),
-        (libc::F_SETLEASE, libc::F_UNLCK),
-    ];
-    for (command, argument) in calls {
-        #[allow(unsafe_code, reason = "rustix has no leases")]
-        // SAFETY: the descriptor is open, and these commands take an integer and touch no memory.
-        if unsafe { libc::fcntl(file.as_raw_fd(), command, argument) } < 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::os::FILES;
 
     const LEN: u64 = 3 * STEP_BYTES + 1;
 
@@ -137,7 +118,7 @@ mod tests {
         file.set_len(LEN).unwrap();
         let kept = keep(&path);
         std::fs::remove_file(&path).unwrap();
-        let _ = shrink(&file);
+        let _ = shrink(&file, FILES);
         (file.metadata().unwrap().len(), kept)
     }
 
@@ -145,7 +126,9 @@ mod tests {
     fn only_a_file_that_nobody_can_read_is_shortened() {
         let (len, has_leases) = length_after("alone", |path| {
             let other = path.with_extension("other");
-            let has_leases = check_sole_owner(&File::create(&other).unwrap()).is_ok();
+            let has_leases = FILES
+                .check_sole_owner(&File::create(&other).unwrap())
+                .is_ok();
             std::fs::remove_file(other).unwrap();
             has_leases
         });

@@ -37,10 +37,8 @@ use super::file::OpenFile;
 use super::huge_writes::HugeWrites;
 use super::reads::Readers;
 use super::sync_queue::Queue;
+use crate::os::FileCalls;
 use crate::pool::Pool;
-
-/// `f_type` of ext2, ext3 and ext4.
-const EXT_MAGIC: u64 = 0xEF53;
 
 /// A file system with its threads, and the files that wait to be synced.
 #[derive(Debug)]
@@ -56,6 +54,7 @@ pub(super) struct Volume {
     /// Each file once. Its length is bounded by the number of open files.
     waiting: Mutex<Queue<Arc<OpenFile>>>,
     syncfs: Option<SyncFs>,
+    calls: &'static dyn FileCalls,
 }
 
 #[derive(Debug)]
@@ -89,14 +88,16 @@ pub(super) struct Waiters {
 
 impl Volume {
     /// The volume of the directory `dir`.
-    pub(super) fn open(dir: PathBuf, options: &DiskOptions) -> io::Result<Arc<Volume>> {
+    pub(super) fn open(
+        dir: PathBuf,
+        options: &DiskOptions,
+        calls: &'static dyn FileCalls,
+    ) -> io::Result<Arc<Volume>> {
         let syncfs = match options.syncfs_files_min {
-            Some(files_min) if reports_failures() => {
+            Some(files_min) if calls.can_sync_file_system(&dir) => {
                 let flags = OFlags::CLOEXEC | OFlags::RDONLY | OFlags::DIRECTORY;
                 let fd = rustix::fs::open(dir, flags, Mode::empty())?;
-                let is_ext = rustix::fs::fstatfs(&fd)
-                    .is_ok_and(|stat| u64::try_from(stat.f_type) == Ok(EXT_MAGIC));
-                is_ext.then(|| SyncFs {
+                Some(SyncFs {
                     fd,
                     files_min: files_min.max(2),
                     trusted: AtomicBool::new(true),
@@ -113,6 +114,7 @@ impl Volume {
             readers: Readers::new(options, Instant::now()),
             waiting: Mutex::new(Queue::new()),
             syncfs,
+            calls,
         }))
     }
 
@@ -169,9 +171,9 @@ impl Volume {
         let result = if file.is_dead() {
             Err(Errno::IO)
         } else if all {
-            fsync(file.fd())
+            retry(|| self.calls.sync_all(file.fd()))
         } else {
-            fdatasync(file.fd())
+            retry(|| self.calls.sync_data(file.fd()))
         };
         let is_urgent = waiters.iter().any(|(kind, _)| *kind == SyncKind::Urgent);
         self.conclude(file, waiters, result);
@@ -191,7 +193,9 @@ impl Volume {
                 (file, waiters)
             })
             .collect();
-        let result = retry(|| rustix::fs::syncfs(&syncfs.fd)).and_then(|()| fsync(&syncfs.fd));
+        let (calls, fd) = (self.calls, syncfs.fd.as_fd());
+        let result =
+            retry(|| calls.sync_file_system(fd)).and_then(|()| retry(|| calls.sync_all(fd)));
         for (file, waiters) in batch {
             let result = if file.is_dead() {
                 Err(Errno::IO)
@@ -261,37 +265,14 @@ pub(super) async fn sync(file: Arc<OpenFile>, kind: SyncKind) -> io::Result<()> 
     })
 }
 
-fn fdatasync(fd: impl AsFd) -> Result<(), Errno> {
-    retry(|| rustix::fs::fdatasync(&fd))
-}
-
-/// `fsync`, repeated if a signal interrupts it.
-pub(super) fn fsync(fd: impl AsFd) -> Result<(), Errno> {
-    retry(|| rustix::fs::fsync(&fd))
-}
-
 /// Repeats a sync that a signal has interrupted. After any other error the sync must not be repeated.
-fn retry(mut call: impl FnMut() -> Result<(), Errno>) -> Result<(), Errno> {
+pub(super) fn retry(mut call: impl FnMut() -> Result<(), Errno>) -> Result<(), Errno> {
     loop {
         match call() {
             Err(Errno::INTR) => {}
             done => return done,
         }
     }
-}
-
-/// Whether this kernel's `syncfs` reports failed write-backs and flushes.
-fn reports_failures() -> bool {
-    let name = rustix::system::uname();
-    name.release().to_str().is_ok_and(is_5_17_or_later)
-}
-
-fn is_5_17_or_later(release: &str) -> bool {
-    let mut numbers = release
-        .split(|c: char| !c.is_ascii_digit())
-        .map(|part| part.parse::<u32>().unwrap_or(0));
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    version >= (5, 17)
 }
 
 #[cfg(test)]
@@ -312,19 +293,5 @@ mod tests {
         assert!(syncfs.begin().is_some());
         syncfs.trusted.store(false, Ordering::Release);
         assert!(syncfs.begin().is_none());
-    }
-
-    #[test]
-    fn knows_kernels() {
-        for (release, expected) in [
-            ("6.1.0-18-amd64", true),
-            ("5.17", true),
-            ("5.15.0", false),
-            ("5.7.19", false),
-            ("4.19.0-26", false),
-            ("?", false),
-        ] {
-            assert_eq!(is_5_17_or_later(release), expected, "{release}");
-        }
     }
 }

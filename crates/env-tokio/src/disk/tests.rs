@@ -1,7 +1,6 @@
 //! Tests for this implementation only. The tests for all disks are in `env::contract`.
 
 use std::io::ErrorKind;
-use std::os::fd::OwnedFd;
 
 use bytes::Bytes;
 use env::{AlignedBuf, Allocation, File, SyncKind};
@@ -51,6 +50,28 @@ fn both_ways() -> [TokioDisk; 2] {
 
 fn pattern(len: usize, salt: usize) -> Vec<u8> {
     (0..len).map(|i| ((i * 31 + salt) % 251) as u8).collect()
+}
+
+/// `tests/contract.rs` does the same with the calls of this system.
+#[tokio::test]
+async fn the_posix_fallback_keeps_the_contract_of_disks() {
+    for inline_bytes_max in [0, usize::MAX] {
+        let scratch = Scratch::new("posix");
+        let options = DiskOptions {
+            inline_write_bytes_max: inline_bytes_max,
+            inline_read_bytes_max: inline_bytes_max,
+            ..DiskOptions::default()
+        };
+        let disk = TokioDisk::with_calls(options, os::posix::FILES);
+        let (file, content) = scratch.file_of(&disk, 3_000_000).await;
+        assert!(file.read_at(5, 4 << 20).await.unwrap() == content[5..]);
+        let allocated = file.allocate(0, 4096, Allocation::Extend).await;
+        assert_eq!(allocated.unwrap_err().kind(), ErrorKind::Unsupported);
+        disk.remove_file(&scratch.0.join("file")).await.unwrap();
+
+        let env = env::WithDisk::new(crate::TokioEnv::current().unwrap(), disk);
+        env::contract::disk::all(&env, &scratch.0).await;
+    }
 }
 
 #[tokio::test]
@@ -103,6 +124,7 @@ async fn reads_back_what_was_written_whichever_way_it_went() {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn reads_what_the_page_cache_lost() {
     let scratch = Scratch::new("uncached");
@@ -129,6 +151,7 @@ async fn reads_what_the_page_cache_lost() {
     );
 }
 
+#[cfg(target_os = "linux")]
 fn file_fd(file: &TokioFile) -> OwnedFd {
     file.open_file().fd().try_clone_to_owned().unwrap()
 }
@@ -259,7 +282,7 @@ async fn many_waiters_and_many_files_are_all_answered() {
 
 /// A pipe cannot be synced, so it behaves like a file whose syncs fail.
 fn unsyncable(disk: &TokioDisk, dir: &Path) -> (TokioFile, Arc<Volume>) {
-    let volume = Volume::open(dir.to_owned(), &disk.shared.options).unwrap();
+    let volume = Volume::open(dir.to_owned(), &disk.shared.options, os::FILES).unwrap();
     let (_reader, writer) = rustix::pipe::pipe().unwrap();
     let open = OpenFile::new(
         writer,
@@ -484,6 +507,7 @@ async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
     assert_eq!(readers.counts().1, LEN as u64);
 }
 
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_large_read_gets_what_the_page_cache_lacks() {
     let (scratch, disk) = (Scratch::new("cold"), TokioDisk::new(DiskOptions::default()));

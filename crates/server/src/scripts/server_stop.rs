@@ -34,8 +34,9 @@ impl Script for ServerStop {
             "KILL" => Signal::KILL,
             other => return Err(usage(format!("SIGNAL={other}: write TERM, INT or KILL"))),
         };
-        let processes = std::fs::read_dir("/proc").context("cannot list the processes")?;
-        let started = processes.filter_map(|it| Started::of(it.ok()?.path()));
+        let processes = env_tokio::os::process_dirs()
+            .context("stop the node with SIGTERM, because this script cannot list the processes")?;
+        let started = processes.into_iter().filter_map(Started::of);
         let nodes: Vec<_> = started.filter(|it| self.selects(it)).collect();
         if nodes.is_empty() {
             say!("No kafka server to stop");

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use broker::OpenFiles;
+use env_tokio::os;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// The default for connections. More would need gigabytes for buffers.
@@ -30,8 +31,8 @@ impl Machine {
     /// The resources of this process, with the hard limit on file descriptors.
     pub(crate) fn this() -> Machine {
         Machine {
-            descriptors: getrlimit(Resource::Nofile).maximum,
-            memory: memory(Path::new("/")),
+            descriptors: os::open_files_max(),
+            memory: memory(Path::new("/")).or_else(os::physical_memory),
             cores: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         }
     }
@@ -55,7 +56,7 @@ impl Machine {
     /// use `select`; this one does not.
     pub(crate) fn claim_descriptors() {
         let mut limit = getrlimit(Resource::Nofile);
-        limit.current = limit.maximum;
+        limit.current = os::open_files_max();
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
             tracing::warn!(event = "config_warning", %error, "cannot raise the limit on open files");
         }

@@ -4,16 +4,10 @@
 //! down, and only one request would show the stall.
 
 use std::io;
-use std::os::fd::OwnedFd;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
-    timerfd_settime,
-};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use env_tokio::os::Timer;
 
 /// One connection's part of a fixed rate.
 pub(super) struct Pace {
@@ -22,24 +16,17 @@ pub(super) struct Pace {
     interval_seconds: f64,
     taken: u64,
     /// Tokio's timers round up to a millisecond. That would count as latency.
-    timer: AsyncFd<OwnedFd>,
-    armed_for: Option<Instant>,
+    timer: Timer,
 }
 
 impl Pace {
     /// The connections take turns: this one is at `place`, and sends a `share` of all requests.
     pub fn new(per_second: f64, place: usize, share: f64) -> io::Result<Pace> {
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
-        #[allow(unsafe_code, reason = "tokio has no safe way to wait for a timerfd")]
-        // SAFETY: an `OwnedFd` stays open and the same for as long as the `AsyncFd` owns it.
-        let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) }?;
         Ok(Pace {
             offset: Duration::from_secs_f64(place as f64 / per_second),
             interval_seconds: 1.0 / (share * per_second),
             taken: 0,
-            timer,
-            armed_for: None,
+            timer: Timer::new()?,
         })
     }
 
@@ -58,23 +45,7 @@ impl Pace {
 
     /// Waits until the next request is due.
     pub fn poll_due(&mut self, start: Instant, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let due = self.due(start, self.taken);
-        loop {
-            let left = due.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Poll::Ready(Ok(()));
-            }
-            if self.armed_for != Some(due) {
-                let once = Itimerspec {
-                    it_interval: Timespec::default(),
-                    it_value: Timespec::try_from(left).map_err(io::Error::other)?,
-                };
-                // This also resets the timer, so it is never read.
-                timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
-                self.armed_for = Some(due);
-            }
-            ready!(self.timer.poll_read_ready(cx))?.clear_ready();
-        }
+        self.timer.poll_until(self.due(start, self.taken), cx)
     }
 
     /// The requests that were due before `end` and were not taken: their number, and how long the oldest has waited.

@@ -86,9 +86,11 @@ fn limits(checks: &mut Checks, machine: Machine) {
 
 fn swap(checks: &mut Checks) {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    // The first line has the headings.
-    if read("/proc/swaps").lines().count() < 2 {
-        return checks.ok("swap", "off");
+    // Linux lists its swap areas after a line with headings. Other systems lack the file.
+    match read("/proc/swaps").lines().count() {
+        0 => return,
+        1 => return checks.ok("swap", "off"),
+        _ => {}
     }
     let swappiness: u32 = read("/proc/sys/vm/swappiness").trim().parse().unwrap_or(0);
     let next = "a node that is swapped out misses heartbeats: run `sysctl vm.swappiness=1`";

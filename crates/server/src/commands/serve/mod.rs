@@ -46,8 +46,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     }
     logging::use_a_queue()?;
     if args.with_parent {
-        use rustix::process::{Signal, set_parent_process_death_signal};
-        set_parent_process_death_signal(Some(Signal::TERM)).context("cannot follow the parent")?;
+        env_tokio::os::stop_with_parent().context("cannot follow the parent")?;
     }
     let started = Instant::now();
     let given = args.sources.given(&configure::options(args))?;

@@ -93,8 +93,7 @@ impl Handle {
 }
 
 fn run(node: Node, mut requests: mpsc::Receiver<(Request, Reach, Reply)>) -> std::io::Result<()> {
-    // On Linux this changes only the calling thread. The console works without it, too.
-    let _ = rustix::process::nice(NICENESS);
+    env_tokio::os::lower_thread_priority(NICENESS);
     let runtime = Runtime::new(&RuntimeOptions {
         workers: Workers::Caller,
         ..RuntimeOptions::default()

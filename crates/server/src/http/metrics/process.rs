@@ -1,6 +1,5 @@
-//! Metrics of the process. What `/proc` does not tell is left out.
+//! Metrics of the process. What the operating system does not tell is left out.
 
-use std::fs::{read_dir, read_to_string};
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,12 +7,10 @@ use rustix::process::{Resource, getrlimit};
 
 use super::text::Text;
 use crate::commands::serve::configure::HAS_RELOAD_FAILED;
-use crate::usage::{cpu_seconds, field};
 
 /// `busy` is the part of the time in which the threads ran tasks.
 pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
-    let [io, status, stat] = ["io", "status", "stat"]
-        .map(|it| read_to_string(format!("/proc/self/{it}")).unwrap_or_default());
+    let used = env_tokio::os::own_counters();
     text.gauge("process_start_time_seconds", "When the process started.")
         .set_known(
             started
@@ -22,23 +19,23 @@ pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
                 .map(|it| it.as_secs()),
         );
     text.counter("process_cpu_seconds_total", "User and system time.")
-        .set_known(cpu_seconds(&stat));
+        .set_known(used.cpu_seconds);
     text.gauge("process_resident_memory_bytes", "Resident memory.")
-        .set_known(field(&status, "VmRSS:").map(|kib| kib * 1024));
+        .set_known(used.resident_bytes);
     text.gauge("process_open_fds", "Open files and sockets.")
-        .set_known(open_files());
+        .set_known(used.open_files);
     text.gauge("process_max_fds", "The limit of open files and sockets.")
         .set_known(getrlimit(Resource::Nofile).current);
     text.counter(
         "kafka_server_kafkaserver_linux_disk_read_bytes",
         "Bytes read from disks.",
     )
-    .set_known(field(&io, "read_bytes:"));
+    .set_known(used.disk_read_bytes);
     text.counter(
         "kafka_server_kafkaserver_linux_disk_write_bytes",
         "Bytes written to disks.",
     )
-    .set_known(field(&io, "write_bytes:"));
+    .set_known(used.disk_written_bytes);
     text.gauge(
         "ottla_config_last_reload_successful",
         "0 if the configuration was invalid at the last SIGHUP.",
@@ -51,14 +48,5 @@ pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
     ] {
         text.gauge(name, "How idle the threads were recently, from 0 to 1.")
             .set((1.0 - busy).max(0.0));
-    }
-}
-
-fn open_files() -> Option<u64> {
-    const DIR: &str = "/proc/self/fd";
-    // Since Linux 6.2 the size is the number. Listing thousands takes milliseconds.
-    match std::fs::metadata(DIR).ok()?.len() {
-        0 => Some(read_dir(DIR).ok()?.count() as u64),
-        count => Some(count),
     }
 }
