@@ -83,6 +83,8 @@ PEAK = Row("peak", DEFAULT, BULK, "mixed --catch-up 0")
 ROWS = [
     Row("produce-1k", WRITTEN, BULK, "produce", floor="wcd", disk=LARGE_WRITES),
     Row("produce-100b", WRITTEN, BULK, "produce --record-size 100"),
+    # GB counts the values before compression. Both brokers decompress each batch to check it.
+    *(Row(f"compressed-{codec}", WRITTEN, BULK, f"produce --compression {codec}") for codec in ("lz4", "zstd")),
     Row("produce-all-1k", DEFAULT, BULK, "produce", floor="wcd", disk=LARGE_WRITES),
     Row("produce-all-32", DEFAULT, BULK, "produce --connections 32"),
     Row("produce-unsynced-1k", UNSYNCED, BULK, "produce"),

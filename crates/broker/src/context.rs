@@ -14,6 +14,7 @@ use crate::backpressure::Credits;
 use crate::config::BrokerConfig;
 use crate::connection::Handshakes;
 use crate::connection::Peer;
+use crate::decompressors::Decompressors;
 use crate::fair_semaphore::FairSemaphore;
 use crate::fetch_session::Slots;
 use crate::first_batches::FirstBatches;
@@ -73,6 +74,7 @@ pub(crate) struct Context<E: Env> {
     pub starved_listings: [Semaphore; 2],
     /// One permit for each huge batch that may be decompressed.
     pub huge_batches: Arc<FairSemaphore>,
+    pub decompressors: Arc<Decompressors>,
     pub handshakes: Handshakes,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,

@@ -36,6 +36,7 @@ pub mod flight;
 pub mod monitor;
 pub mod node;
 
+mod decompressors;
 mod fair_semaphore;
 mod guard;
 mod lanes;

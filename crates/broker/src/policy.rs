@@ -28,7 +28,7 @@ pub(crate) fn produce(
         compacted: config.compacts(),
         target_codec: target_codec(config),
         max_decompressed_bytes: decompressed_bytes_max,
-        inspect: Inspect::WhenNeeded,
+        inspect: Inspect::Always,
     }
 }
 

@@ -154,6 +154,16 @@ impl Image {
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
+    /// Whether `ottla.trust.compressed.batches` is set for this topic.
+    #[must_use]
+    pub fn trusts_compressed_batches(&self, topic: &TopicImage) -> bool {
+        let resource = ConfigResource::new(ResourceType::Topic, topic.name.clone());
+        (self
+            .configs(&resource)
+            .get("ottla.trust.compressed.batches"))
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+
     /// Whether the replica on this broker is in none of its working directories.
     #[must_use]
     pub fn lacks_directory(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {

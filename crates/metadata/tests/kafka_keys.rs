@@ -52,6 +52,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.share.not.before.header",
     "ottla.share.order",
     "ottla.shutdown.wait.ms",
+    "ottla.trust.compressed.batches",
     // Kafka's authorizer reads these.
     "super.users",
     "allow.everyone.if.no.acl.found",

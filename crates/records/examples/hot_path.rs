@@ -17,9 +17,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_records::layout::{compute_crc, set_base_offset};
-use ottla_records::validate::Inspect;
+use ottla_records::validate::{Inspect, validate_with};
 use ottla_records::{
-    Batch, BatchBuilder, Codec, HEADER_SIZE, ProducePolicy, RecordViews, TargetCodec,
+    Batch, BatchBuilder, Codec, Decompressor, HEADER_SIZE, ProducePolicy, RecordViews, TargetCodec,
     TimestampType, validate,
 };
 use types::{Offset, TimestampMs, Wall};
@@ -175,20 +175,21 @@ fn main() {
         );
         let policy = ProducePolicy::new(NOW);
         let row = |what: &str, ns| row(what, plain.len(), records, ns);
-        row(
-            "  validate, header only",
-            measure(&batches, |b| {
-                black_box(validate(b.clone(), &policy).unwrap());
-            }),
-        );
-        let always = ProducePolicy {
-            inspect: Inspect::Always,
+        let trusting = ProducePolicy {
+            inspect: Inspect::WhenNeeded,
             ..policy
         };
         row(
+            "  validate, header only",
+            measure(&batches, |b| {
+                black_box(validate(b.clone(), &trusting).unwrap());
+            }),
+        );
+        let mut decompressor = Decompressor::default();
+        row(
             "  validate, records too (as Kafka)",
             measure(&batches, |b| {
-                black_box(validate(b.clone(), &always).unwrap());
+                black_box(validate_with(b.clone(), &policy, &mut decompressor).unwrap());
             }),
         );
         let target_codec = TargetCodec::Specific { codec, level: None };

@@ -229,9 +229,7 @@ pub(crate) fn finish(
         bytes.truncate(HEADER_SIZE);
         bytes.extend_from_slice(&body);
         // The records can be thousands of times as large as their batch.
-        if !types::mutant!("OWN-spare-capacity") {
-            bytes.shrink_to_fit();
-        }
+        bytes.shrink_to_fit();
     }
     let attributes = header.attributes.with_codec(codec);
     BatchHeader {

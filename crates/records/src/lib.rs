@@ -34,12 +34,15 @@ pub mod control;
 pub mod filter;
 pub mod search;
 
+mod scan;
 mod varint;
 
 pub use builder::BatchBuilder;
-pub use compression::{Codec, CompressionError};
+pub use compression::{Codec, CompressionError, Decompressor};
 pub use control::{ControlRecord, EndTransactionMarker, TransactionResult};
 pub use iter::{Batch, Batches, Header, Record, RecordIter};
 pub use layout::{Attributes, BatchError, BatchHeader, HEADER_SIZE, TimestampType, crc32c};
-pub use validate::{Origin, ProducePolicy, Rejection, TargetCodec, Validated, validate};
+pub use validate::{
+    Origin, ProducePolicy, Rejection, TargetCodec, Validated, validate, validate_with,
+};
 pub use walk::{RecordView, RecordViews};

@@ -42,9 +42,9 @@ impl<'a> RecordView<'a> {
     }
 
     #[inline(always)]
-    fn read(cursor: &mut Cursor<'a>) -> Result<RecordView<'a>, &'static str> {
+    pub(crate) fn read(cursor: &mut Cursor<'a>) -> Result<RecordView<'a>, &'static str> {
         let length = cursor.varint()?;
-        let length = usize::try_from(length).map_err(|_| "its length is negative")?;
+        let length = usize::try_from(length).map_err(|_| LENGTH_NEGATIVE)?;
         if length > cursor.remaining() {
             return Err("its length goes beyond the batch");
         }
@@ -63,7 +63,7 @@ impl<'a> RecordView<'a> {
             headers(&mut fields, headers_count)?
         };
         if fields.remaining() > 0 {
-            return Err("its fields do not fill its length");
+            return Err(UNFILLED);
         }
         Ok(RecordView {
             attributes,
@@ -87,15 +87,21 @@ fn nullable<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, &'static st
 }
 
 fn header<'a>(cursor: &mut Cursor<'a>) -> Result<(&'a [u8], Option<&'a [u8]>), &'static str> {
-    let key = nullable(cursor)?.ok_or("a header has no key")?;
+    let key = nullable(cursor)?.ok_or(NO_HEADER_KEY)?;
     Ok((key, nullable(cursor)?))
 }
 
-fn headers<'a>(cursor: &mut Cursor<'a>, count: i32) -> Result<&'a [u8], &'static str> {
+/// `remaining` is the number of bytes of the record after the count.
+pub(crate) fn checked_headers_count(count: i32, remaining: usize) -> Result<usize, &'static str> {
     let count = usize::try_from(count).map_err(|_| "its number of headers is negative")?;
-    if count > cursor.remaining() {
+    if count > remaining {
         return Err("it declares more headers than it has bytes");
     }
+    Ok(count)
+}
+
+fn headers<'a>(cursor: &mut Cursor<'a>, count: i32) -> Result<&'a [u8], &'static str> {
+    let count = checked_headers_count(count, cursor.remaining())?;
     let mut end = *cursor;
     for _ in 0..count {
         header(&mut end)?;
@@ -157,7 +163,10 @@ impl<'a> RecordViews<'a> {
     }
 }
 
-const TRAILING: &str = "bytes follow the last record";
+pub(crate) const LENGTH_NEGATIVE: &str = "its length is negative";
+pub(crate) const NO_HEADER_KEY: &str = "a header has no key";
+pub(crate) const UNFILLED: &str = "its fields do not fill its length";
+pub(crate) const TRAILING: &str = "bytes follow the last record";
 
 impl<'a> Iterator for RecordViews<'a> {
     type Item = Result<RecordView<'a>, BatchError>;

@@ -7,13 +7,13 @@ mod common;
 use bytes::Bytes;
 use common::hex;
 use ottla_records::control::{LeaderChange, Voter, end_transaction_batch};
-use ottla_records::layout::compute_crc;
+use ottla_records::layout::{HEADER_SIZE, compute_crc, set_max_timestamp};
 use ottla_records::{
-    Batch, BatchBuilder, Codec, ControlRecord, EndTransactionMarker, Header, Record, TimestampType,
-    TransactionResult,
+    Batch, BatchBuilder, Codec, ControlRecord, EndTransactionMarker, Header, Origin, ProducePolicy,
+    Record, TimestampType, TransactionResult, validate,
 };
 use types::{
-    BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Uuid,
+    BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Uuid, Wall,
 };
 
 macro_rules! golden {
@@ -33,6 +33,22 @@ fn parse(bytes: &Bytes) -> (Batch, Vec<Record>) {
         .unwrap()
         .collect::<Result<_, _>>()
         .unwrap();
+    if batch.header().attributes.codec() != Ok(Codec::None) {
+        let policy = ProducePolicy {
+            origin: Origin::Coordinator,
+            ..ProducePolicy::new(Wall(1_800_000_000_000))
+        };
+        // A producer may not set the append time.
+        let mut header = *batch.header();
+        header.attributes = header
+            .attributes
+            .with_timestamp_type(TimestampType::CreateTime);
+        let mut sent = bytes.to_vec();
+        header.write(&mut sent);
+        set_max_timestamp(&mut sent, header.max_timestamp);
+        let stored = validate(sent.into(), &policy).unwrap().bytes;
+        assert_eq!(stored[HEADER_SIZE..], bytes[HEADER_SIZE..]);
+    }
     (batch, records)
 }
 

@@ -20,6 +20,13 @@ fn policy() -> ProducePolicy {
     ProducePolicy::new(NOW)
 }
 
+fn trusting() -> ProducePolicy {
+    ProducePolicy {
+        inspect: Inspect::WhenNeeded,
+        ..policy()
+    }
+}
+
 fn body(count: i32) -> Vec<u8> {
     (0..count)
         .flat_map(|i| record(i, 0, Some(b"k"), b"v"))
@@ -37,11 +44,13 @@ fn a_small_batch_that_claims_two_billion_records() {
         let mut raw = Raw::new(i32::MAX, compress(codec, None, &body(2)).to_vec());
         raw.attributes = i16::from(codec.id());
         let bytes = raw.bytes();
-        assert_eq!(
-            refusal(bytes.clone(), &policy()),
-            (ErrorCode::INVALID_RECORD, RejectReason::Records),
-            "{codec}"
-        );
+        for policy in [policy(), trusting()] {
+            assert_eq!(
+                refusal(bytes.clone(), &policy),
+                (ErrorCode::INVALID_RECORD, RejectReason::Records),
+                "{codec}"
+            );
+        }
         let batch = Batch::parse(&bytes).unwrap();
         assert!(matches!(
             batch.records(1 << 20),
@@ -85,6 +94,7 @@ fn a_record_that_claims_two_billion_headers_or_bytes() {
 #[test]
 fn zip_bombs_stop_at_the_limit() {
     let zeros = vec![0u8; 8 << 20];
+    let huge_record = record(0, 0, None, &zeros);
     for codec in Codec::ALL {
         let bomb = compress(codec, None, &zeros);
         let limit = 1 << 20;
@@ -102,10 +112,9 @@ fn zip_bombs_stop_at_the_limit() {
             Ok(zeros.len())
         );
         if codec != Codec::None {
-            let mut raw = Raw::new(1, bomb.to_vec());
+            let mut raw = Raw::new(1, compress(codec, None, &huge_record).to_vec());
             raw.attributes = i16::from(codec.id());
             let policy = ProducePolicy {
-                inspect: Inspect::Always,
                 max_decompressed_bytes: limit,
                 max_message_bytes: usize::MAX,
                 ..policy()
@@ -315,10 +324,6 @@ fn a_caller_can_tell_which_batches_are_costly() {
         raw.attributes = i16::from(codec.id());
         raw.bytes()
     };
-    let compacted = ProducePolicy {
-        compacted: true,
-        ..policy()
-    };
     let target = |codec, level| ProducePolicy {
         target_codec: TargetCodec::Specific { codec, level },
         ..policy()
@@ -328,42 +333,39 @@ fn a_caller_can_tell_which_batches_are_costly() {
         let limit = |codec| quick_bytes_max(&batch(codec, kib), &policy);
         [Codec::None, Codec::Lz4, Codec::Gzip].map(|it| limit(it).unwrap_or(0) >> 10)
     };
-    assert_eq!(quick_kib(200, policy()), [512; 3]);
-    assert_eq!(quick_kib(100, compacted), [512; 3]);
-    assert_eq!(quick_kib(200, compacted), [512, 0, 0]);
-    assert_eq!(quick_kib(200, target(Codec::Lz4, None)), [0, 512, 0]);
+    assert_eq!(quick_kib(200, trusting()), [512, 1024, 512]);
+    assert_eq!(quick_kib(100, policy()), [512, 1024, 512]);
+    assert_eq!(quick_kib(200, policy()), [512, 0, 0]);
+    assert_eq!(quick_kib(200, target(Codec::Lz4, None)), [0; 3]);
     assert_eq!(quick_kib(16, target(Codec::Gzip, None)), [64, 64, 512]);
     assert_eq!(quick_kib(1, target(Codec::Zstd, Some(19))), [4; 3]);
     assert_eq!(quick_kib(16, target(Codec::Zstd, Some(19))), [0; 3]);
     assert!(quick_bytes_max(b"short", &target(Codec::Lz4, None)).is_some());
 }
 
-/// The cost of not decompressing: invalid records in a compressed batch are accepted.
+/// A topic that trusts headers accepts invalid records in a compressed batch.
 #[test]
 fn a_compressed_batch_that_lies_is_found_only_by_looking() {
     let mut raw = Raw::new(3, compress(Codec::Lz4, None, &body(2)).to_vec());
     raw.attributes = i16::from(Codec::Lz4.id());
     let bytes = raw.bytes();
-    assert_eq!(validate(bytes.clone(), &policy()).unwrap().bytes, bytes);
+    assert_eq!(validate(bytes.clone(), &trusting()).unwrap().bytes, bytes);
     let reasons = [
-        ProducePolicy {
-            inspect: Inspect::Always,
-            ..policy()
-        },
+        policy(),
         ProducePolicy {
             compacted: true,
-            ..policy()
+            ..trusting()
         },
         ProducePolicy {
             before_max_ms: i64::MAX - 1,
-            ..policy()
+            ..trusting()
         },
         ProducePolicy {
             target_codec: TargetCodec::Specific {
                 codec: Codec::Zstd,
                 level: None,
             },
-            ..policy()
+            ..trusting()
         },
     ];
     for policy in reasons {
@@ -383,7 +385,7 @@ fn a_compressed_batch_that_lies_is_found_only_by_looking() {
             bytes,
             &ProducePolicy {
                 target_codec,
-                ..policy()
+                ..trusting()
             }
         )
         .is_ok()
@@ -439,4 +441,39 @@ fn records_end_after_the_first_error() {
         .map(|record| record.is_ok())
         .collect();
     assert_eq!(results, [true, false]);
+}
+
+/// Clients in Go declare blocks of 4 MiB and a checksum; others declare the size or check each block.
+#[test]
+fn lz4_frames_are_accepted_only_whole_and_unchanged() {
+    use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+    use std::io::Write;
+    let frame = |info: FrameInfo, body: &[u8]| {
+        let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+        encoder.write_all(body).unwrap();
+        encoder.finish().unwrap()
+    };
+    let accepts = |frame: &[u8]| {
+        let mut raw = Raw::new(1, frame.to_vec());
+        raw.attributes = i16::from(Codec::Lz4.id());
+        validate(raw.bytes(), &policy()).is_ok()
+    };
+    let large = record(0, 0, None, &vec![7; 3 << 20]);
+    for size in [BlockSize::Max64KB, BlockSize::Max1MB, BlockSize::Max4MB] {
+        assert!(accepts(&frame(FrameInfo::new().block_size(size), &large)));
+    }
+    // The second is stored without compression.
+    for body in [record(0, 0, None, &[7; 200]), body(1)] {
+        let info = FrameInfo::new()
+            .content_size(Some(body.len() as u64))
+            .block_checksums(true)
+            .content_checksum(true);
+        let whole = frame(info, &body);
+        assert!(accepts(&whole));
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 1;
+            assert!(!accepts(&changed) && !accepts(&whole[..at]), "{at}");
+        }
+    }
 }

@@ -2,10 +2,11 @@
 
 #![cfg(feature = "mutants")]
 
+use ottla_records::layout::set_max_timestamp;
 use ottla_records::search::first_at_or_after;
-use ottla_records::{Batch, BatchBuilder, Codec};
+use ottla_records::{Batch, BatchBuilder, Codec, ProducePolicy, validate};
 use types::mutants::activate;
-use types::{Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
+use types::{Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Wall};
 
 // One test, because only one bug can be switched on in a process.
 #[test]
@@ -26,6 +27,18 @@ fn each_planted_bug_shows() {
     assert!(!wraps() && finds_equal());
     activate(Some("WIR-10/b"));
     assert!(wraps() && !finds_equal());
+    activate(Some("WIR-trusted-header"));
+    assert!(!corrects_the_header());
     activate(None);
-    assert!(wraps() && finds_equal());
+    assert!(wraps() && finds_equal() && corrects_the_header());
+}
+
+fn corrects_the_header() -> bool {
+    let mut builder = BatchBuilder::new(Codec::Gzip);
+    builder.append(TimestampMs(10), None, None, &[]);
+    builder.append(TimestampMs(20), None, None, &[]);
+    let mut bytes = builder.build().to_vec();
+    set_max_timestamp(&mut bytes, TimestampMs(10));
+    let valid = validate(bytes.into(), &ProducePolicy::new(Wall(20))).expect("good records");
+    valid.header.max_timestamp == TimestampMs(20)
 }

@@ -6,14 +6,15 @@ mod common;
 
 use bytes::Bytes;
 use common::slow_crc32c;
+use ottla_records::compression::compress;
 use ottla_records::filter::{Filtered, emptied, retain};
 use ottla_records::layout::{ATTRIBUTES_AT, compute_crc, set_base_offset, set_leader_epoch};
 use ottla_records::layout::{set_log_append_time, set_max_timestamp, verify_crc};
 use ottla_records::search::{TimestampedOffset, first_at_or_after, max_timestamp};
 use ottla_records::validate::Inspect;
 use ottla_records::{
-    Batch, BatchBuilder, BatchError, BatchHeader, Batches, Codec, HEADER_SIZE, Header,
-    ProducePolicy, Record, TargetCodec, TimestampType, validate,
+    Batch, BatchBuilder, BatchError, BatchHeader, Batches, Codec, Decompressor, HEADER_SIZE,
+    Header, ProducePolicy, Record, TargetCodec, TimestampType, validate, validate_with,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -129,6 +130,35 @@ proptest! {
                 prop_assert_eq!(delta.map(i64::from), max.map(|max| max.offset.0));
             }
         }
+    }
+
+    #[test]
+    fn a_wrong_maximum_timestamp_is_corrected(codec in codec(), records in records(0), claimed: i64) {
+        let right = build(codec, &records);
+        let mut wrong = right.to_vec();
+        set_max_timestamp(&mut wrong, TimestampMs(claimed));
+        prop_assert_eq!(validate(wrong.into(), &ProducePolicy::new(NOW)).unwrap().bytes, right);
+    }
+
+    /// Each block of Snappy is a piece, so small blocks split every field. Some bodies are damaged.
+    #[test]
+    fn the_verdict_does_not_depend_on_the_pieces(
+        records in records(0), piece in 1usize..20, damage in vec(any::<(usize, u8)>(), 0..2), compacted: bool,
+    ) {
+        let plain = build(Codec::None, &records);
+        let mut body = plain[HEADER_SIZE..].to_vec();
+        for (at, byte) in damage {
+            body[at % (plain.len() - HEADER_SIZE)] = byte;
+        }
+        let whole = common::Raw::new(records.len() as i32, body.clone());
+        let body = body.chunks(piece).flat_map(|it| compress(Codec::Snappy, None, it)).collect();
+        let split = common::Raw { attributes: Codec::Snappy.id().into(), body, ..whole.clone() };
+        let target_codec = TargetCodec::Specific { codec: Codec::None, level: None };
+        let policy = ProducePolicy { target_codec, compacted, after_max_ms: i64::MAX, ..ProducePolicy::new(NOW) };
+        let verdict = |raw: &common::Raw| validate(raw.bytes(), &policy).map_err(|it| (it.error, it.record_errors));
+        prop_assert_eq!(verdict(&split), verdict(&whole));
+        let is_readable = Batch::parse(&whole.bytes()).unwrap().records(LIMIT).is_ok_and(|mut it| it.all(|it| it.is_ok()));
+        prop_assert!(compacted || verdict(&split).is_ok() == is_readable);
     }
 
     #[test]
@@ -301,7 +331,7 @@ proptest! {
         BatchHeader { attributes, batch_length, ..header }.write(&mut batch);
         let crc = compute_crc(&batch);
         BatchHeader { attributes, batch_length, crc, ..header }.write(&mut batch);
-        let policy = ProducePolicy { inspect: Inspect::Always, ..ProducePolicy::new(NOW) };
+        let policy = ProducePolicy::new(NOW);
         if let Ok(validated) = validate(batch.into(), &policy) {
             prop_assert_eq!(read(&validated.bytes).len(), 1);
         }
@@ -327,8 +357,7 @@ proptest! {
             match batch.records(LIMIT).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
                 Ok(read) => prop_assert!(codec != Codec::None && read == records),
                 Err(_) => {
-                    let policy =
-                        ProducePolicy { inspect: Inspect::Always, ..ProducePolicy::new(NOW) };
+                    let policy = ProducePolicy::new(NOW);
                     let mut bytes = batch.into_bytes().to_vec();
                     set_base_offset(&mut bytes, Offset(0));
                     prop_assert!(validate(bytes.into(), &policy).is_err());
@@ -370,6 +399,40 @@ fn every_bit_flip_is_caught_or_outside_the_checksum() {
             }
             let refused = validate(bytes, &ProducePolicy::new(NOW)).is_err();
             assert_eq!(refused, !(12..16).contains(&at), "{codec}: bit {bit}");
+        }
+    }
+}
+
+/// One decompressor serves all batches, also after an error.
+#[test]
+fn large_batches_get_new_offsets_and_any_codec() {
+    let values: Vec<Vec<u8>> = (0..200).map(|i| vec![i as u8; i * 17]).collect();
+    let body = |offset_of: fn(i32) -> i32| -> Vec<u8> {
+        let records = (0..).zip(&values);
+        (records.flat_map(|(i, it)| common::record(offset_of(i), i.into(), None, it))).collect()
+    };
+    let (expected, mut decompressor) = (body(|i| i), Decompressor::default());
+    for (from, body) in Codec::ALL
+        .into_iter()
+        .flat_map(|it| [(it, body(|i| i)), (it, body(|_| 0))])
+    {
+        let mut raw = common::Raw::new(200, compress(from, None, &body).to_vec());
+        raw.attributes = from.id().into();
+        let whole = raw.bytes();
+        raw.body.truncate(raw.body.len() / 2);
+        let cut = raw.bytes();
+        for codec in Codec::ALL {
+            let policy = ProducePolicy {
+                target_codec: TargetCodec::Specific { codec, level: None },
+                ..ProducePolicy::new(NOW)
+            };
+            assert!(validate_with(cut.clone(), &policy, &mut decompressor).is_err());
+            let valid = validate_with(whole.clone(), &policy, &mut decompressor).unwrap();
+            let batch = Batch::parse(&valid.bytes).unwrap();
+            batch.verify_crc().unwrap();
+            assert_eq!(valid.header.attributes.codec(), Ok(codec));
+            assert_eq!(valid.header.max_timestamp.0, raw.base_timestamp + 199);
+            assert!(batch.body(LIMIT).unwrap() == expected, "{from} to {codec}");
         }
     }
 }

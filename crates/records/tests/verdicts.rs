@@ -105,9 +105,9 @@ fn as_apache_kafka_answers() {
         cases += 1;
         let sent = Bytes::from(hex(sent));
         let mut policy = policy(topic, version.parse().unwrap(), now.parse().unwrap());
-        // Most cases test the records inside. Here the header must make the broker look at them.
-        if name != "no maximum timestamp, gzip" {
-            policy.inspect = Inspect::Always;
+        // Such a header makes the broker look at the records even if the topic trusts headers.
+        if name == "no maximum timestamp, gzip" {
+            policy.inspect = Inspect::WhenNeeded;
         }
         let result = validate(sent.clone(), &policy);
         let answer = result

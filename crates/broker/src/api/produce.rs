@@ -104,7 +104,9 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
             if frees_frame {
                 answer_bytes = answer_bytes.saturating_sub(bytes.len());
             }
-            let judged = match admit(&call, topic, is_allowed, data.index, &bytes, acks, now) {
+            let judged = match admit(
+                &call, &image, topic, is_allowed, data.index, &bytes, acks, now,
+            ) {
                 // The same partition twice: the first is served, the second refused.
                 Ok((partition, _)) if !is_single && !named.insert(partition) => {
                     Err(ErrorCode::INVALID_REQUEST.into())

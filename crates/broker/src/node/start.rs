@@ -249,6 +249,7 @@ impl<E: Env> Node<E> {
             credits: Credits::new(),
             searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
             huge_batches: FairSemaphore::new(huge_batches, huge_batches),
+            decompressors: Arc::default(),
             handshakes: Handshakes::new(config.shards),
             starved_listings: [1, 1].map(Semaphore::new),
             named_listings: Semaphore::new(config.shards.div_ceil(2)),

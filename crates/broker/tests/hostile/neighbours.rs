@@ -21,6 +21,7 @@ use world::{Profile, Schedule, SimEnv};
 use crate::answers::{list_offset, produce};
 use crate::coordinator::{commit, commit_of, committed_in, what_is_committed};
 use crate::heap;
+use crate::rewriting::trust_headers;
 use crate::site::{Heard, Site, Wire, config, frame, limits, make, pause};
 
 /// No record may take longer.
@@ -261,6 +262,9 @@ fn dense_batch() -> ProduceRequest {
     request
 }
 
+/// With this setting, the node reserves 40 MiB to compress [`dense_batch`] again. That takes time here.
+const LARGE_BATCHES: (&str, &str) = ("message.max.bytes", "50000000");
+
 /// Returns the offset and the append time.
 async fn append(env: SimEnv, request: ProduceRequest) -> (i64, i64) {
     let answer = Wire::connect(&env).await.ask(&request, 9, 60_000).await;
@@ -271,7 +275,8 @@ async fn append(env: SimEnv, request: ProduceRequest) -> (i64, i64) {
 
 #[test]
 pub fn the_node_compresses_a_large_batch_again() {
-    assert_no_stall(site(1, &[("compression.type", "gzip")]), |env| async move {
+    let site = site(1, &[("compression.type", "gzip"), LARGE_BATCHES]);
+    assert_no_stall(site, |env| async move {
         append(env, dense_batch()).await;
     });
 }
@@ -279,7 +284,8 @@ pub fn the_node_compresses_a_large_batch_again() {
 /// A simulated node has any number of other threads, so only the permits make the batches take turns.
 #[test]
 pub fn huge_batches_take_turns() {
-    let (mut site, request) = (site(1, &[("compression.type", "lz4")]), dense_batch());
+    let mut site = site(1, &[("compression.type", "lz4"), LARGE_BATCHES]);
+    let request = dense_batch();
     site.meter_cpu(used_ns);
     site.client(|env| async move {
         let began = env.clock().mono();
@@ -301,6 +307,7 @@ pub fn a_batch_that_is_overtaken_gets_the_later_append_time() {
         &[
             ("compression.type", "lz4"),
             ("log.message.timestamp.type", "LogAppendTime"),
+            LARGE_BATCHES,
         ],
     );
     site.meter_cpu(used_ns);
@@ -368,6 +375,7 @@ pub fn a_search_for_the_largest_time_in_a_cut_segment_decompresses_one_batch() {
         let mib = (heap::allocated().1 - before) >> 20;
         assert!(mib < 10, "{mib} MiB");
 
+        trust_headers(&env).await;
         let mut builder = BatchBuilder::new(Codec::Zstd);
         builder.append(TimestampMs(7), None, None, &[]);
         // Its header overstates the largest time, and has a checksum that fits.

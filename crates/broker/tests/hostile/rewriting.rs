@@ -1,14 +1,16 @@
-//! Small batches with large records, for a topic that has another `compression.type`.
+//! Small batches with large records, and batches that the node must correct or compress again.
 
 use broker::Limits;
+use bytes::Bytes;
 use futures_util::future::{join, join_all};
+use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::produce_request::PartitionProduceData;
-use protocol::{ProduceRequest, Str};
+use protocol::{IncrementalAlterConfigsRequest, ProduceRequest, Str};
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
 
-use crate::answers::produce;
+use crate::answers::{list_offset, produce};
 use crate::heap;
 use crate::site::{Site, Wire, limits, pause};
 
@@ -40,6 +42,65 @@ async fn send(env: &SimEnv, request: &ProduceRequest) -> Vec<ErrorCode> {
         .iter()
         .map(|it| ErrorCode(it.error_code))
         .collect()
+}
+
+/// Sets `ottla.trust.compressed.batches` for the topic `orders`.
+pub async fn trust_headers(env: &SimEnv) {
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: 2,
+            resource_name: Str::from("orders"),
+            configs: vec![AlterableConfig {
+                name: Str::from("ottla.trust.compressed.batches"),
+                config_operation: 0,
+                value: Some(Str::from("true")),
+            }],
+        }],
+        validate_only: false,
+    };
+    let answer = Wire::connect(env).await.ask(&request, 1, 5_000).await;
+    assert_eq!(answer.expect("an answer").responses[0].error_code, 0);
+}
+
+#[test]
+fn a_header_is_corrected_unless_the_topic_trusts_it() {
+    let (mut site, mut request) = prepare(limits(), "producer", 1);
+    site.client(|env| async move {
+        for (newest, expected_offset) in [(2_000, 1), (3_000, -1)] {
+            let mut builder = BatchBuilder::new(Codec::Gzip);
+            builder.append(TimestampMs(1_000), None, None, &[]);
+            builder.append(TimestampMs(newest), None, None, &[]);
+            let mut batch = builder.build().to_vec();
+            records::layout::set_max_timestamp(&mut batch, TimestampMs(1_000));
+            request.topic_data[0].partition_data[0].records = Some(Bytes::from(batch).into());
+            assert_eq!(send(&env, &request).await, [ErrorCode::NONE]);
+            let search = list_offset(&Str::from("orders"), newest);
+            let answer = Wire::connect(&env).await.ask(&search, 7, 5_000).await;
+            let found = answer.expect("an answer").topics[0].partitions[0].offset;
+            assert_eq!(found, expected_offset);
+            trust_headers(&env).await;
+        }
+    });
+}
+
+#[test]
+fn the_records_of_a_batch_are_never_in_memory_at_once() {
+    for (codec, compression) in [
+        (Codec::Gzip, "producer"),
+        (Codec::Snappy, "producer"),
+        (Codec::Lz4, "zstd"),
+        (Codec::Zstd, "lz4"),
+    ] {
+        let (mut site, mut request) = prepare(limits(), compression, 1);
+        let mut builder = BatchBuilder::new(codec);
+        builder.append(TimestampMs(1_000), None, Some(&vec![0; 20 * MB]), &[]);
+        request.topic_data[0].partition_data[0].records = Some(builder.build().into());
+        let before = heap::begin();
+        let errors = site.client(|env| async move { send(&env, &request).await });
+        let peak = heap::peak_since(before);
+        assert_eq!(errors, [ErrorCode::NONE], "{codec}");
+        assert!(peak < 10 * MB, "{codec}: {peak}");
+    }
 }
 
 #[test]

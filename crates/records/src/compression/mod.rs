@@ -6,12 +6,16 @@
 mod gzip;
 pub(crate) mod lz4;
 mod snappy;
+mod stream;
 mod zstd;
 
 use std::fmt;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 
 use bytes::Bytes;
+
+pub use stream::Decompressor;
+pub(crate) use stream::Stream;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Codec {
@@ -125,9 +129,51 @@ pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Bytes {
     }
 }
 
+/// Like [`compress`], for the `size` bytes that `write` writes piece by piece.
+///
+/// **Panics** if `out` fails, or if `write` succeeds with another number of bytes.
+pub(crate) fn compress_into<E>(
+    out: &mut dyn Write,
+    codec: Codec,
+    level: Option<i32>,
+    size: usize,
+    write: impl FnOnce(&mut dyn Write) -> Result<(), E>,
+) -> Result<(), E> {
+    const INFALLIBLE: &str = "writing to memory does not fail";
+    match codec {
+        Codec::None => write(out)?,
+        Codec::Gzip => {
+            let mut writer = gzip::writer(level, out);
+            write(&mut writer)?;
+            writer.finish().expect(INFALLIBLE);
+        }
+        Codec::Snappy => write(&mut snappy::Writer::new(out).expect(INFALLIBLE))?,
+        Codec::Lz4 => {
+            let mut writer = lz4::writer(out);
+            write(&mut writer)?;
+            writer.finish().expect(INFALLIBLE);
+        }
+        Codec::Zstd => {
+            let mut writer = zstd::writer(level, size, out).expect(INFALLIBLE);
+            write(&mut writer)?;
+            writer.finish().expect(INFALLIBLE);
+        }
+    }
+    Ok(())
+}
+
 /// A codec cannot pause. With more decompressed bytes, it must not share a thread with other clients.
 /// The compressed size says little: 4 KB can hold 128 MiB.
 pub const QUICK_BYTES_MAX: usize = 512 << 10;
+
+/// The same for a [`Decompressor`], which needs no new memory. The default batches of librdkafka
+/// fit, except with gzip, which is the slowest.
+pub(crate) fn quick_output_max(codec: Codec) -> usize {
+    match codec {
+        Codec::Snappy | Codec::Lz4 | Codec::Zstd => 2 * QUICK_BYTES_MAX,
+        Codec::None | Codec::Gzip => QUICK_BYTES_MAX,
+    }
+}
 
 /// The same for the input of [`compress`]. High levels manage only a few megabytes a second.
 pub(crate) fn quick_input_max(codec: Codec, level: Option<i32>) -> usize {

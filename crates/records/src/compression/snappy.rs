@@ -7,8 +7,11 @@
 //! Java clients write the framing, librdkafka and others write a raw block. We read both and write
 //! the framing. Snappy has no checksum; the checksum of the batch covers it.
 
+use std::io::{self, Write};
+
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
+use super::stream::room;
 use super::{Codec, CompressionError};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -20,69 +23,127 @@ const RATIO_MAX: usize = 22;
 
 pub(super) fn compress(data: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(XERIAL_HEADER_SIZE + data.len() / 2 + 64);
-    out.extend_from_slice(&MAGIC);
-    out.extend_from_slice(&VERSION.to_be_bytes());
-    out.extend_from_slice(&VERSION.to_be_bytes());
-    let mut encoder = Encoder::new();
-    for block in data.chunks(BLOCK_SIZE) {
-        let length_at = out.len();
-        let block_at = length_at + 4;
-        out.resize(block_at + max_compress_len(block.len()), 0);
-        let written = encoder
-            .compress(block, &mut out[block_at..])
-            .expect("the output has the bound that the codec asks for");
-        out.truncate(block_at + written);
-        out[length_at..block_at].copy_from_slice(&(written as u32).to_be_bytes());
-    }
+    Writer::new(&mut out)
+        .and_then(|mut writer| writer.write_all(data))
+        .expect("writing to memory does not fail");
     out
 }
 
-pub(super) fn decompress(data: &[u8], limit: usize) -> Result<Vec<u8>, CompressionError> {
-    let mut out = Vec::new();
-    if !data.starts_with(&MAGIC) {
-        block(data, limit, &mut out)?;
-        return Ok(out);
+/// Makes a block of each write.
+pub(super) struct Writer<W> {
+    out: W,
+    encoder: Encoder,
+    block: Vec<u8>,
+}
+
+impl<W: Write> Writer<W> {
+    pub(super) fn new(mut out: W) -> io::Result<Writer<W>> {
+        out.write_all(&MAGIC)?;
+        out.write_all([VERSION.to_be_bytes(); 2].as_flattened())?;
+        Ok(Writer {
+            out,
+            encoder: Encoder::new(),
+            block: Vec::new(),
+        })
     }
-    let mut rest = data;
-    while !rest.is_empty() {
-        if rest.starts_with(&MAGIC) {
-            rest = rest
-                .get(XERIAL_HEADER_SIZE..)
-                .ok_or_else(|| malformed("the framing's header is cut off"))?;
-            continue;
-        }
-        let Some((length, after)) = rest.split_first_chunk::<4>() else {
-            return Err(malformed("a block's length is cut off"));
-        };
-        let length = usize::try_from(i32::from_be_bytes(*length))
-            .map_err(|_| malformed("a block's length is negative"))?;
-        let Some((compressed, after)) = after.split_at_checked(length) else {
-            return Err(malformed("a block is cut off"));
-        };
-        block(compressed, limit, &mut out)?;
-        rest = after;
+}
+
+impl<W: Write> Write for Writer<W> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let data = &data[..data.len().min(BLOCK_SIZE)];
+        let block = room(&mut self.block, max_compress_len(data.len()));
+        let length = self.encoder.compress(data, block)?;
+        self.out.write_all(&(length as u32).to_be_bytes())?;
+        self.out.write_all(&block[..length])?;
+        Ok(data.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+pub(super) fn decompress(data: &[u8], limit: usize) -> Result<Vec<u8>, CompressionError> {
+    let (mut blocks, mut out) = (Blocks::new(data), Vec::new());
+    while let Some(block) = blocks.next_block(out.len(), limit)? {
+        let start = out.len();
+        out.resize(start + block.size, 0);
+        block.decompress(&mut out[start..])?;
     }
     Ok(out)
 }
 
-fn block(compressed: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), CompressionError> {
-    let length = decompress_len(compressed).map_err(malformed)?;
-    if length > compressed.len().saturating_mul(RATIO_MAX) {
-        return Err(malformed("a block declares more than it can hold"));
+pub(super) enum Blocks<'a> {
+    /// `None` after the only block was taken.
+    Raw(Option<&'a [u8]>),
+    Framed(&'a [u8]),
+}
+
+pub(super) struct Block<'a> {
+    compressed: &'a [u8],
+    /// After decompression.
+    pub(super) size: usize,
+}
+
+impl<'a> Blocks<'a> {
+    pub(super) fn new(data: &'a [u8]) -> Blocks<'a> {
+        match data.starts_with(&MAGIC) {
+            true => Blocks::Framed(data),
+            false => Blocks::Raw(Some(data)),
+        }
     }
-    let start = out.len();
-    if length > limit - start {
-        return Err(CompressionError::LimitExceeded {
-            codec: Codec::Snappy,
-            limit,
-        });
+
+    /// The next block, if it fits into `limit` after the `produced` bytes of the earlier ones.
+    pub(super) fn next_block(
+        &mut self,
+        produced: usize,
+        limit: usize,
+    ) -> Result<Option<Block<'a>>, CompressionError> {
+        let compressed = match self {
+            Blocks::Raw(block) => block.take(),
+            Blocks::Framed(rest) => take_framed(rest)?,
+        };
+        let Some(compressed) = compressed else {
+            return Ok(None);
+        };
+        let size = decompress_len(compressed).map_err(malformed)?;
+        if size > compressed.len().saturating_mul(RATIO_MAX) {
+            return Err(malformed("a block declares more than it can hold"));
+        }
+        if size > limit - produced {
+            let codec = Codec::Snappy;
+            return Err(CompressionError::LimitExceeded { codec, limit });
+        }
+        Ok(Some(Block { compressed, size }))
     }
-    out.resize(start + length, 0);
-    let written = Decoder::new()
-        .decompress(compressed, &mut out[start..])
-        .map_err(malformed)?;
-    out.truncate(start + written);
-    Ok(())
+}
+
+impl Block<'_> {
+    /// Fills `out`, which must have the size of the block.
+    pub(super) fn decompress(&self, out: &mut [u8]) -> Result<(), CompressionError> {
+        let written = Decoder::new().decompress(self.compressed, out);
+        written.map(drop).map_err(malformed)
+    }
+}
+
+fn take_framed<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, CompressionError> {
+    while rest.starts_with(&MAGIC) {
+        rest.split_off(..XERIAL_HEADER_SIZE)
+            .ok_or_else(|| malformed("the framing's header is cut off"))?;
+    }
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let Some((length, after)) = rest.split_first_chunk::<4>() else {
+        return Err(malformed("a block's length is cut off"));
+    };
+    let length = usize::try_from(i32::from_be_bytes(*length))
+        .map_err(|_| malformed("a block's length is negative"))?;
+    let Some((compressed, after)) = after.split_at_checked(length) else {
+        return Err(malformed("a block is cut off"));
+    };
+    *rest = after;
+    Ok(Some(compressed))
 }
 
 fn malformed(reason: impl std::fmt::Display) -> CompressionError {

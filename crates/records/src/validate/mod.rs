@@ -10,8 +10,8 @@
 //! 4. records: valid, as many as declared, with acceptable keys and timestamps;
 //! 5. size at most `segment.bytes`.
 //!
-//! Compressed batches are decompressed only if necessary: see
-//! `docs/internals/design-notes.md`.
+//! The header is not trusted: its maximum timestamp is replaced by that of the records, because
+//! retention and searches by time rely on it. Compressed records are read in small pieces.
 //!
 //! The result is one batch that is complete except for base offset and leader epoch, which the log
 //! sets. Usually it is the same memory as the input. The partition then checks epoch, sequence and
@@ -20,21 +20,22 @@
 use bytes::{Bytes, BytesMut};
 use types::{ErrorCode, TimestampMs};
 
-use crate::builder::{finish, write_view};
-use crate::compression::{self, Codec, QUICK_BYTES_MAX, decompress};
+use crate::compression::{self, Codec, Decompressor, QUICK_BYTES_MAX, Stream};
 use crate::layout::{
     ATTRIBUTES_AT, Attributes, BATCH_LENGTH_AT, BatchError, BatchHeader, HEADER_SIZE, LOG_OVERHEAD,
     MAGIC, MAGIC_AT, RECORD_SIZE_MIN, TimestampType, set_log_append_time, set_max_timestamp,
     verify_crc,
 };
-use crate::walk::{RecordView, RecordViews};
+use crate::scan::{Outline, scan};
 
 mod policy;
+mod rebuild;
 mod rejection;
 
 pub use policy::{Inspect, Origin, ProducePolicy, TargetCodec};
 pub use rejection::{RECORD_ERRORS_MAX, RecordError, RejectReason, Rejection};
 
+use rebuild::rebuild;
 use rejection::{Refused, reject_compression, reject_records};
 
 /// A valid batch.
@@ -67,13 +68,22 @@ impl Validated {
 ///
 /// **Errors**: a [`Rejection`] with Kafka's error code.
 pub fn validate(bytes: Bytes, policy: &ProducePolicy) -> Result<Validated, Rejection> {
+    validate_with(bytes, policy, &mut Decompressor::default())
+}
+
+/// Like [`validate`], with memory that serves many batches.
+pub fn validate_with(
+    bytes: Bytes,
+    policy: &ProducePolicy,
+    decompressor: &mut Decompressor,
+) -> Result<Validated, Rejection> {
     let bytes = check_shape(bytes, policy)?;
     let header = check_envelope(&bytes, policy)?;
     check_header(&header, policy)?;
     let codec = header.attributes.codec().map_err(reject_compression)?;
     let target = target_of(codec, policy);
-    let records = bytes.slice(HEADER_SIZE..);
-    if codec == Codec::Lz4 && compression::lz4::has_dependent_blocks(&records) {
+    let records = &bytes[HEADER_SIZE..];
+    if codec == Codec::Lz4 && compression::lz4::has_dependent_blocks(records) {
         let message = "The records are an lz4 frame whose blocks depend on each other";
         return Err(Rejection::new(
             ErrorCode::CORRUPT_MESSAGE,
@@ -81,25 +91,20 @@ pub fn validate(bytes: Bytes, policy: &ProducePolicy) -> Result<Validated, Rejec
             message,
         ));
     }
-    let body = if codec == Codec::None {
-        Some(records)
-    } else if must_inspect(&header, policy, codec != target, records.len()) {
-        let limit = policy.max_decompressed_bytes;
-        Some(decompress(codec, &records, limit).map_err(reject_compression)?)
-    } else {
-        None
-    };
-    let walked = match &body {
-        Some(body) => Some(check_records(&header, body, policy)?),
-        None => None,
-    };
-    let bytes = match (&body, &walked) {
-        (Some(body), Some(walked)) if codec != target || !walked.offsets_are_sequential => {
-            let bytes = rebuild(&header, body, walked, target, policy);
-            if bytes.len() > policy.max_message_bytes {
-                return Err(too_large(bytes.len(), policy));
-            }
-            bytes
+    let walked =
+        if codec == Codec::None || must_inspect(&header, policy, codec != target, records.len()) {
+            let limit = policy.max_decompressed_bytes;
+            let check = |stream: &mut Stream<'_>| check_records(&header, stream, policy);
+            let checked = decompressor.read(codec, records, limit, check);
+            let (walked, refused) = checked.map_err(reject_records)?;
+            refused.verdict()?;
+            Some(walked)
+        } else {
+            None
+        };
+    let bytes = match &walked {
+        Some(walked) if codec != target || !walked.offsets_are_sequential => {
+            rebuild(&header, codec, records, walked, policy, decompressor)?
         }
         _ => finish_in_place(bytes, &header, walked.as_ref(), policy),
     };
@@ -140,7 +145,7 @@ pub fn quick_bytes_max(bytes: &[u8], policy: &ProducePolicy) -> Option<usize> {
         let header = BatchHeader::parse(bytes).ok()?;
         Some((header.attributes.codec().ok()?, header))
     };
-    if is_small && policy.target_codec == TargetCodec::Producer {
+    if !is_compressed(bytes) && policy.target_codec == TargetCodec::Producer {
         return Some(QUICK_BYTES_MAX);
     }
     let Some((sent, header)) = parsed() else {
@@ -153,8 +158,19 @@ pub fn quick_bytes_max(bytes: &[u8], policy: &ProducePolicy) -> Option<usize> {
             (is_small && records <= limit).then_some(limit)
         }
         _ => (is_small || sent == Codec::None || !must_inspect(&header, policy, false, records))
-            .then_some(QUICK_BYTES_MAX),
+            .then_some(compression::quick_output_max(sent)),
     }
+}
+
+/// Whether the first batch of `bytes` names a codec. It need not be valid.
+#[must_use]
+pub fn is_compressed(bytes: &[u8]) -> bool {
+    attributes_of(bytes).is_some_and(|attributes| attributes.codec() != Ok(Codec::None))
+}
+
+fn attributes_of(batch: &[u8]) -> Option<Attributes> {
+    let attributes = batch.get(ATTRIBUTES_AT..)?.first_chunk()?;
+    Some(Attributes(i16::from_be_bytes(*attributes)))
 }
 
 fn target_of(codec: Codec, policy: &ProducePolicy) -> Codec {
@@ -217,11 +233,7 @@ fn check_shape(bytes: Bytes, policy: &ProducePolicy) -> Result<Bytes, Rejection>
             "are only allowed to contain record batches with magic version 2",
         ));
     }
-    if version < 7
-        && let Some(attributes) = bytes[..size]
-            .get(ATTRIBUTES_AT..)
-            .and_then(|b| b.first_chunk())
-        && Attributes(i16::from_be_bytes(*attributes)).codec() == Ok(Codec::Zstd)
+    if version < 7 && attributes_of(&bytes[..size]).is_some_and(|it| it.codec() == Ok(Codec::Zstd))
     {
         return Err(Rejection::new(
             ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
@@ -319,7 +331,7 @@ fn check_header(header: &BatchHeader, policy: &ProducePolicy) -> Result<(), Reje
 /// ratio.
 const BELIEVABLE_RATIO: usize = 64;
 
-/// Whether a compressed batch must be decompressed: see docs/internals/design-notes.md.
+/// Whether a compressed batch must be decompressed.
 fn must_inspect(
     header: &BatchHeader,
     policy: &ProducePolicy,
@@ -330,16 +342,18 @@ fn must_inspect(
     let create_time = policy.timestamp_type == TimestampType::CreateTime;
     let late = || policy.is_out_of_bounds(header.max_timestamp);
     // Sarama left it at -1 until 2025.
-    let lacks_max = header.max_timestamp < header.base_timestamp && !types::mutant!("WIR-no-max");
-    policy.inspect == Inspect::Always
-        || recode
+    let lacks_max = header.max_timestamp < header.base_timestamp;
+    recode
         || policy.compacted
         || header.is_log_append_time()
         || create_time && (policy.before_max_ms != i64::MAX || lacks_max || late())
         || least_size > compressed.saturating_mul(BELIEVABLE_RATIO)
+        || policy.inspect == Inspect::Always && !types::mutant!("WIR-trusted-header")
 }
 
 struct Walked {
+    /// The bytes of the records after decompression.
+    size: usize,
     offsets_are_sequential: bool,
     max_timestamp: TimestampMs,
     /// `None` if no record has a timestamp.
@@ -348,40 +362,38 @@ struct Walked {
 
 fn check_records(
     header: &BatchHeader,
-    body: &[u8],
+    stream: &mut Stream<'_>,
     policy: &ProducePolicy,
-) -> Result<Walked, Rejection> {
+) -> Result<(Walked, Refused), BatchError> {
     let mut walked = Walked {
+        size: 0,
         offsets_are_sequential: true,
         max_timestamp: TimestampMs::NONE,
         max_timestamp_index: None,
     };
     let mut refused = Refused::default();
-    let views = RecordViews::new(body, header.records_count).map_err(reject_records)?;
-    for (index, view) in (0i32..).zip(views) {
-        let view = view.map_err(reject_records)?;
-        walked.offsets_are_sequential &= view.offset_delta == index;
-        let timestamp = header.timestamp_of(view.timestamp_delta);
+    walked.size = scan(stream, header.records_count, |index, record| {
+        walked.offsets_are_sequential &= record.offset_delta == index;
+        let timestamp = header.timestamp_of(record.timestamp_delta);
         if timestamp > walked.max_timestamp {
             walked.max_timestamp = timestamp;
             walked.max_timestamp_index = Some(index);
         }
-        check_record(header, &view, index, timestamp, policy, &mut refused);
-    }
-    refused.verdict()?;
-    Ok(walked)
+        check_record(header, record, index, timestamp, policy, &mut refused);
+    })?;
+    Ok((walked, refused))
 }
 
 #[inline]
 fn check_record(
     header: &BatchHeader,
-    view: &RecordView<'_>,
+    record: Outline,
     index: i32,
     timestamp: TimestampMs,
     policy: &ProducePolicy,
     refused: &mut Refused,
 ) {
-    if policy.compacted && view.key.is_none() {
+    if policy.compacted && !record.has_key {
         refused.add(index, RejectReason::NoKey, || {
             "Compacted topic cannot accept message without key.".to_owned()
         });
@@ -405,48 +417,6 @@ fn check_record(
     }
 }
 
-/// Builds a batch with the same records and producer, the target codec, and the offset deltas 0, 1,
-/// 2, ...
-fn rebuild(
-    header: &BatchHeader,
-    body: &[u8],
-    walked: &Walked,
-    target: Codec,
-    policy: &ProducePolicy,
-) -> Bytes {
-    let level = match policy.target_codec {
-        TargetCodec::Specific { level, .. } => level,
-        TargetCodec::Producer => None,
-    };
-    let mut bytes = Vec::with_capacity(HEADER_SIZE + body.len());
-    bytes.resize(HEADER_SIZE, 0);
-    if walked.offsets_are_sequential {
-        bytes.extend_from_slice(body);
-    } else {
-        let views = RecordViews::new(body, header.records_count)
-            .expect("these records have been walked already");
-        for (index, view) in (0..).zip(views) {
-            let view = view.expect("these records have been walked already");
-            write_view(&mut bytes, &view, index, view.timestamp_delta);
-        }
-    }
-    let max_timestamp = match policy.timestamp_type {
-        TimestampType::CreateTime => walked.max_timestamp,
-        TimestampType::LogAppendTime => policy.now.into(),
-    };
-    let attributes = header.attributes.with_timestamp_type(policy.timestamp_type);
-    finish(
-        BatchHeader {
-            attributes,
-            max_timestamp,
-            ..*header
-        },
-        target,
-        level,
-        bytes,
-    )
-}
-
 /// Sets the timestamps that the topic requires.
 fn finish_in_place(
     bytes: Bytes,
@@ -461,7 +431,10 @@ fn finish_in_place(
             copy.freeze()
         }
         (TimestampType::CreateTime, Some(walked))
-            if walked.max_timestamp != header.max_timestamp =>
+            if walked.max_timestamp != header.max_timestamp
+                && !(header.max_timestamp == TimestampMs::NONE
+                    && is_compressed(&bytes)
+                    && types::mutant!("WIR-no-max")) =>
         {
             let mut copy = BytesMut::from(&bytes[..]);
             set_max_timestamp(&mut copy, walked.max_timestamp);

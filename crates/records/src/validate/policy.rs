@@ -29,11 +29,11 @@ pub enum TargetCodec {
 /// When to decompress batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Inspect {
-    /// If the settings of the topic or the header require it.
+    /// Like Kafka.
     #[default]
-    WhenNeeded,
-    /// Always, like Kafka.
     Always,
+    /// If the settings of the topic or the header require it. Otherwise the header is trusted.
+    WhenNeeded,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl ProducePolicy {
             compacted: false,
             target_codec: TargetCodec::Producer,
             max_decompressed_bytes: 64 << 20,
-            inspect: Inspect::WhenNeeded,
+            inspect: Inspect::Always,
         }
     }
 

@@ -119,11 +119,14 @@ impl Refused {
 }
 
 pub(super) fn reject_records(error: BatchError) -> Rejection {
-    Rejection::new(
-        ErrorCode::INVALID_RECORD,
-        RejectReason::Records,
-        error.to_string(),
-    )
+    match error {
+        BatchError::Compression(error) => reject_compression(error),
+        _ => Rejection::new(
+            ErrorCode::INVALID_RECORD,
+            RejectReason::Records,
+            error.to_string(),
+        ),
+    }
 }
 
 pub(super) fn reject_compression(error: CompressionError) -> Rejection {

@@ -17,6 +17,7 @@ use crate::site::{Site, expect_said};
 fn batches_that_cannot_be_decoded_are_named_and_harm_nothing_else() {
     let site = Site::new();
     site.on_old("ottla topic create t u; seq 0 4 | ottla produce t; seq 3 | ottla produce u");
+    site.on_old("ottla config set --topic t ottla.trust.compressed.batches=true");
     for delta in [None, Some(-4), Some(9)] {
         produce_batch(&site.old, &gzip_batch(0, delta));
     }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Either, Env, race};
-use metadata::TopicImage;
+use metadata::{Image, TopicImage};
 use partition::Acks;
-use records::validate::{ProducePolicy, RejectReason, Rejection, quick_bytes_max};
+use records::validate::{
+    Inspect, ProducePolicy, RejectReason, Rejection, is_compressed, quick_bytes_max,
+};
 use records::{BatchHeader, Validated};
 use storage::Yield;
 use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
@@ -15,6 +17,7 @@ use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
 use crate::api::Call;
 use crate::backpressure::PATIENCE_MS;
 use crate::context::Context;
+use crate::decompressors::Decompressors;
 use crate::guard::with_partition;
 use crate::policy;
 use crate::shard::ShardMessage;
@@ -53,6 +56,7 @@ impl From<ErrorCode> for Refusal {
 /// Returns the rules for the batch.
 pub(super) fn admit<E: Env>(
     call: &Call<'_, E>,
+    image: &Image,
     topic: Result<&Arc<TopicImage>, ErrorCode>,
     is_allowed: bool,
     index: i32,
@@ -88,7 +92,10 @@ pub(super) fn admit<E: Env>(
             "The disk is nearly full",
         ));
     }
-    let policy = policy::produce(&topic.config, call.to.version, now, limit);
+    let mut policy = policy::produce(&topic.config, call.to.version, now, limit);
+    if is_compressed(bytes) && image.trusts_compressed_batches(topic) {
+        policy.inspect = Inspect::WhenNeeded;
+    }
     Ok((partition, policy))
 }
 
@@ -136,11 +143,12 @@ impl<'a, E: Env> Validator<'a, E> {
         let result = loop {
             let (env, policy) = (&call.context.env, *policy);
             let is_forced = env.buggify("batch is checked on another thread");
-            let checked = match validate_quickly(bytes, &policy).filter(|_| !is_forced) {
+            let pool = &call.context.decompressors;
+            let checked = match validate_quickly(pool, bytes, &policy).filter(|_| !is_forced) {
                 Some(checked) => checked,
                 None => {
-                    let batch = bytes.clone();
-                    let check = move |limit| validate_within(&batch, &policy, limit);
+                    let (pool, batch) = (pool.clone(), bytes.clone());
+                    let check = move |limit| validate_within(&pool, &batch, &policy, limit);
                     let limit = policy.max_decompressed_bytes;
                     Box::pin(self.slice.run_codec(limit, check, has_codec_failed)).await
                 }
@@ -183,20 +191,29 @@ impl<'a, E: Env> Validator<'a, E> {
 type Checked = Result<Validated, Rejection>;
 
 /// `None` if a codec may need long for the batch.
-fn validate_quickly(bytes: &Bytes, policy: &ProducePolicy) -> Option<Checked> {
+fn validate_quickly(
+    pool: &Decompressors,
+    bytes: &Bytes,
+    policy: &ProducePolicy,
+) -> Option<Checked> {
     if mutant!("OWN-stall/c") {
-        return Some(validate_within(bytes, policy, usize::MAX));
+        return Some(validate_within(pool, bytes, policy, usize::MAX));
     }
     let limit = quick_bytes_max(bytes, policy)?;
-    Some(validate_within(bytes, policy, limit)).filter(|it| !has_codec_failed(it))
+    Some(validate_within(pool, bytes, policy, limit)).filter(|it| !has_codec_failed(it))
 }
 
-fn validate_within(bytes: &Bytes, policy: &ProducePolicy, decompressed_max: usize) -> Checked {
+fn validate_within(
+    pool: &Decompressors,
+    bytes: &Bytes,
+    policy: &ProducePolicy,
+    decompressed_max: usize,
+) -> Checked {
     let policy = ProducePolicy {
         max_decompressed_bytes: policy.max_decompressed_bytes.min(decompressed_max),
         ..*policy
     };
-    records::validate(bytes.clone(), &policy)
+    pool.validate(bytes.clone(), &policy)
 }
 
 fn has_codec_failed(checked: &Checked) -> bool {

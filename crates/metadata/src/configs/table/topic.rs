@@ -55,6 +55,8 @@ keys! {
         "When a record is acknowledged with acks=all: synced, after all in-sync replicas have made it durable with an fsync; replicated, after all in-sync replicas have written it to the operating system." Implemented;
     hidden "ottla.share.delay.ms" Long "0" [AtLeast(0)] Medium ClusterWide
         "How long after its timestamp a record is delivered to share groups." Implemented;
+    hidden "ottla.trust.compressed.batches" Boolean "false" [Any] Low ClusterWide
+        "Whether the broker saves CPU time by trusting the header of a compressed batch instead of checking its records. This can lose data: if a producer sends a maximum timestamp that is too low, as kafkajs and kafka-go can, retention deletes the records too early and a search by time misses them. A malformed batch stops consumers." Implemented;
     "preallocate" Boolean "false" [Any] Medium ClusterWide
         "Whether a new segment's file is given its full size at once." Implemented;
     "remote.log.copy.disable" Boolean "false" [Any] Medium ClusterWide
