@@ -49,6 +49,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "A log belongs to one topic id. A topic that was deleted and created again has none of the old records."),
     invariant("L15", "clean-stop-holds",
         "A log has the marker of a clean stop only while that is true, and then it opens without a scan."),
+    invariant("L16", "header-tells-the-time",
+        "The maximum timestamp of a stored batch is that of its records, whatever its producer has claimed."),
     invariant("R1", "logs-match",
         "Batches with the same offset and leader epoch are the same on all replicas."),
     invariant("R2", "leader-complete",

@@ -96,6 +96,21 @@ pub fn judge_producers(
     }
 }
 
+/// Checks the maximum timestamp in the header of a batch. `times` has the offset and the timestamp
+/// of each of its records.
+pub fn judge_header(at: TopicPartition, claimed: i64, times: &[(i64, i64)], judge: &mut Judge) {
+    let Some((offset, newest)) = times.iter().max_by_key(|(_, time)| *time) else {
+        return;
+    };
+    // -1 stands for no timestamp, and so do earlier times.
+    judge.check("L16", claimed.max(-1) == (*newest).max(-1), || {
+        format!(
+            "{} has a batch with the maximum timestamp {claimed}, but its newest record, at {offset}, has {newest}",
+            show(at)
+        )
+    });
+}
+
 /// Checks an offset by time. `times` has the offset and the timestamp of each record.
 pub fn judge_time(
     at: TopicPartition,
@@ -174,6 +189,14 @@ mod tests {
         assert_eq!(verdict(&[]), Some("P7"));
         let expired = |judge: &mut Judge| judge_producers(AT, &log, &Producers::new(), 4, judge);
         assert_eq!(broken(expired), None);
+    }
+
+    #[test]
+    fn a_header_has_the_time_of_the_newest_record() {
+        let times = [(5, 100), (6, 120), (7, 90)];
+        let verdict = |claimed| broken(|judge| judge_header(AT, claimed, &times, judge));
+        assert_eq!(verdict(120), None);
+        assert_eq!([-1, 100, 121].map(verdict), [Some("L16"); 3]);
     }
 
     #[test]

@@ -178,9 +178,10 @@ async fn read_back(
             };
             let header = batch.header();
             let records = batch.records(16 << 20).into_iter().flatten().flatten();
-            audit
-                .times
-                .extend(records.map(|record| (record.offset.0, record.timestamp.0)));
+            let times: Vec<_> = records.map(|it| (it.offset.0, it.timestamp.0)).collect();
+            let claimed = header.max_timestamp.0;
+            replay::judge_header(at, claimed, &times, &mut client.history.lock().judge);
+            audit.times.extend(times);
             audit.records.extend(stamps);
             audit.batches.push(Sequenced {
                 base_offset: header.base_offset.0,

@@ -17,6 +17,7 @@ mod survey;
 pub mod table;
 pub mod team;
 pub mod tenants;
+mod wrong_headers;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use client::{Acks, Cluster, Outcome, ProducerOptions, ProducerRecord, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
-use env::{Clock, Env};
+use env::{Clock, Entropy, Env};
 use futures_util::FutureExt;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{InitProducerIdRequest, Str};
@@ -17,7 +17,7 @@ use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 use world::seed::Draw;
 
 use super::start::Clients;
-use super::{Client, Workload};
+use super::{Client, Workload, wrong_headers};
 use crate::damage::Hidden;
 use crate::history::{Needs, TopicFacts, partition_of};
 use crate::oracles::producer::{LATE_START, after, may_refuse};
@@ -341,25 +341,29 @@ async fn insist(client: &Client, spec: &Producer, topic: &TopicFacts, mut dice: 
     // batches.
     let mut sequence = if id % 3 == 1 { LATE_START } else { 0 };
     let mut sent_so_far = 0;
+    let mut header_dice = client.env.entropy().stream("wrong headers", 0);
     let mut recent: VecDeque<Sent> = VecDeque::new();
     let mut left = spec.records;
     while left > 0 && !client.history.is_draining() {
         let count = (1 + dice.below(4)).min(u64::from(left)) as u32;
         left -= count;
-        let mut batch = BatchBuilder::new(codec(spec)).producer(
+        let empty = BatchBuilder::new(codec(spec)).producer(
             ProducerId(id),
             ProducerEpoch(epoch),
             Sequence(sequence),
         );
-        let mut stamps = Vec::new();
+        let (mut stamps, mut values) = (Vec::new(), Vec::new());
         for _ in 0..count {
             let stamp = client.history.lock().ledger.attempt(writer);
             let len = dice.magnitude(1, spec.value_bytes_max) as usize;
-            let value = payload::encode(stamp, len);
-            let now = TimestampMs(client.env.clock().wall().0);
-            batch.append(now, None, Some(&value), &[]);
+            values.push(payload::encode(stamp, len));
             stamps.push(stamp);
         }
+        let now = TimestampMs(client.env.clock().wall().0);
+        let bytes = match id % 2 {
+            0 => wrong_headers::without_maximum(&empty, &values, now),
+            _ => wrong_headers::draw(&mut header_dice, &empty, &values, now),
+        };
         sent_so_far += 1;
         let breaks = id % 2 == 1 && sent_so_far % 4 == 0;
         if breaks {
@@ -375,13 +379,8 @@ async fn insist(client: &Client, spec: &Producer, topic: &TopicFacts, mut dice: 
             .await;
         }
         sequence = after(sequence, count as i32);
-        let mut bytes = BytesMut::from(batch.build());
-        if id % 2 == 0 {
-            // As old versions of Sarama do.
-            records::layout::set_max_timestamp(&mut bytes, TimestampMs::NONE);
-        }
         recent.push_back(Sent {
-            bytes: bytes.freeze(),
+            bytes,
             stamps,
             offset: None,
             refused: breaks,
