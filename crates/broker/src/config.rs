@@ -92,13 +92,6 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub(crate) fn connections_max_of(&self, client: IpAddr) -> usize {
-        let own = self
-            .connections_per_ip_overrides
-            .get(&client.to_canonical());
-        own.copied().unwrap_or(self.connections_per_ip_max)
-    }
-
     /// A connection with a full queue of requests is not read. Only an answer shows that its client has gone.
     pub(crate) fn fetch_wait_ms(&self, asked: i32) -> i64 {
         i64::from(asked).min(self.connection_idle_ms_max)

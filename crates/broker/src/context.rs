@@ -8,7 +8,7 @@ use env::watch;
 use metadata::Image;
 use storage::{Logs, ReadAhead};
 use tokio::sync::{Semaphore, mpsc};
-use types::{ErrorCode, TopicPartition};
+use types::{ErrorCode, TopicPartition, Uuid};
 
 use crate::backpressure::Credits;
 use crate::config::BrokerConfig;
@@ -28,6 +28,7 @@ use crate::membership::departures::Departures;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
 use crate::monitor::{Counters, Pushes, Tracer};
+use crate::process::Process;
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::replication::Replication;
@@ -43,6 +44,9 @@ use crate::surplus::SurplusReports;
 pub(crate) struct Context<E: Env> {
     pub env: E,
     pub config: BrokerConfig,
+    pub process: Process,
+    /// Changes with every start.
+    pub incarnation_id: Uuid,
     pub guard: Arc<Guard>,
     /// The cluster as of the last committed metadata record that this node has applied.
     pub image: watch::Receiver<Arc<Image>>,

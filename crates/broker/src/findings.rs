@@ -5,6 +5,7 @@
 
 use env::{Clock, Env};
 use metadata::SecurityProtocol;
+use metadata::configs::agreed::Conflict;
 use protocol::Str;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use types::{BrokerId, TopicPartition};
 
 use crate::config::{address, is_local_host};
 use crate::context::Context;
+use crate::membership::file;
 use crate::monitor::{self, ReplicaSample};
 
 /// The listeners that let the network in without a login: those of this node, and the PLAINTEXT ones of
@@ -29,6 +31,8 @@ pub const VERSION: &str = "ottla.version";
 pub const CONNECTIONS: &str = "ottla.connections";
 /// Each [`ThrottledClient`].
 pub const THROTTLED_CLIENTS: &str = "ottla.clients.throttled";
+/// Each [`OverruledSetting`].
+pub const OVERRULED_SETTINGS: &str = "ottla.settings.overruled";
 
 /// So many replicas fit into the value of a setting.
 const DAMAGED_MAX: usize = 500;
@@ -52,6 +56,15 @@ pub struct ThrottledClient {
     pub quota: String,
     /// The length of its last wait.
     pub wait_ms: i64,
+}
+
+/// A key for which the file of this broker, or of a controller, has another value than the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OverruledSetting {
+    /// Which value holds, and why.
+    pub what: String,
+    /// What resolves it.
+    pub next: String,
 }
 
 /// The items of [`DAMAGED_REPLICAS`].
@@ -80,6 +93,11 @@ pub(crate) fn describe<'a, E: Env>(
         (FULL_LOG_DIRS, |it| full_log_dirs(it).join(",")),
         (VERSION, |_| env!("CARGO_PKG_VERSION").to_owned()),
         (CONNECTIONS, |it| json!(connections(it)).to_string()),
+        (OVERRULED_SETTINGS, |it| {
+            let conflicts = file::conflicts(it).into_iter();
+            let rows = conflicts.map(|Conflict { what, next, .. }| OverruledSetting { what, next });
+            json!(Vec::from_iter(rows)).to_string()
+        }),
         (THROTTLED_CLIENTS, |it| {
             let now = it.env.clock().mono();
             json!(it.guard.quotas.throttled.list(now)).to_string()

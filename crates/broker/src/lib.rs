@@ -35,6 +35,7 @@ pub mod findings;
 pub mod flight;
 pub mod monitor;
 pub mod node;
+pub mod process;
 
 mod decompressors;
 mod fair_semaphore;
@@ -47,6 +48,7 @@ mod observer;
 mod peers;
 
 mod connection;
+mod connection_limits;
 
 mod rejections;
 mod reminder;

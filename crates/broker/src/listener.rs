@@ -81,7 +81,6 @@ pub(crate) async fn accept_loop<E: Env>(
     mut listener: <E::Network as Network>::Listener,
     index: usize,
 ) {
-    let limits = &context.config.limits;
     let mut failures = Failures::default();
     let reserved = PerAddress::default();
     loop {
@@ -113,14 +112,14 @@ pub(crate) async fn accept_loop<E: Env>(
         let counted = match is_within_rates(&context, peer.ip(), is_for_nodes).await {
             true => (context
                 .per_address
-                .count(peer.ip(), limits.connections_max_of(peer.ip())))
+                .count(peer.ip(), context.connections_max_of(peer.ip())))
             .ok_or(Reason::ConnectionsPerIp),
             false => Err(Reason::ConnectionRate),
         };
         let free = counted
             .as_ref()
             .ok()
-            .and_then(|_| context.connection_slots.clone().try_acquire_owned().ok());
+            .and_then(|_| context.try_connection_slot());
         let must_be_node = free.is_none() && is_for_nodes();
         // To wait for a reserved connection would stop the listener, also for clients within their limits.
         let free = match must_be_node {
@@ -148,8 +147,8 @@ pub(crate) async fn accept_loop<E: Env>(
             continue;
         }
         let slot = match free {
-            Some(slot) => Ok(slot),
-            None => context.connection_slots.clone().acquire_owned().await,
+            Some(slot) => slot,
+            None => context.connection_slot().await,
         };
         let id = context.next_connection_id();
         let serving = connection::serve(context.clone(), connection, id, index, must_be_node);
@@ -180,7 +179,7 @@ async fn is_within_rates<E: Env>(
     if quotas.count_connection(now, &context.image(), address) > 0 {
         return false;
     }
-    if let Some(rate) = context.config.limits.connection_rate_max {
+    if let Some(rate) = context.connection_rate_max() {
         if is_for_nodes() {
             let has_room = quotas.count_accepted(now, rate, 0) == 0;
             quotas.count_accepted(now, rate, has_room.into());

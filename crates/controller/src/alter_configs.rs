@@ -3,11 +3,11 @@
 //!
 //! Differences from Kafka 4.3.1: an unknown operation always gets the same error (for topics Kafka
 //! answers -1), and AlterConfigs also refuses resources that appear twice (Kafka closes the
-//! connection).
+//! connection). A new value of a broker key that would have no effect is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::configs::{self, Kind, Scope, validate};
+use metadata::configs::{self, Kind, Scope, runtime, validate};
 use metadata::{ConfigResource, ResourceType};
 use protocol::alter_configs_request::AlterConfigsResource as FullResource;
 use protocol::alter_configs_response::AlterConfigsResourceResponse as AlterResponse;
@@ -287,8 +287,13 @@ impl Controller {
     fn change(
         &self,
         target: &ConfigResource,
-        changes: Vec<Change>,
+        mut changes: Vec<Change>,
     ) -> Result<Vec<MetadataRecord>, Refused> {
+        if target.resource_type == ResourceType::Topic {
+            for (name, value) in &mut changes {
+                *value = self.stored_value(target, name, value.take());
+            }
+        }
         let now = self.image.configs(target);
         let mut then = now.clone();
         for (name, value) in &changes {
@@ -312,6 +317,11 @@ impl Controller {
             ResourceType::Broker => {
                 validate::broker(&then, target.name.is_empty())?;
                 self.check_agreed_keys(target, &then)?;
+                // A stored value must not stand in the way of other changes.
+                let mut new = then.iter().filter(|(name, it)| now.get(*name) != Some(it));
+                if let Some(why) = new.find_map(|(name, it)| runtime::refusal(name, it)) {
+                    return Err(Refused::request(why));
+                }
             }
             ResourceType::Group => validate::group(&self.image.layers(), &target.name, &then)?,
             ResourceType::ClientMetrics => validate::client_metrics(&target.name, &then)?,
@@ -322,8 +332,16 @@ impl Controller {
         let is_news = |(name, value): &Change| {
             target.resource_type == ResourceType::Broker || now.get(name) != value.as_ref()
         };
-        Ok((changes.into_iter().filter(is_news))
-            .map(|(name, value)| config_record(target, name, value))
+        let is_for_all = target.resource_type == ResourceType::Broker && target.name.is_empty();
+        let records = |(name, value): Change| {
+            (is_for_all.then(|| self.change_agreed_key(&name, value.as_deref())))
+                .flatten()
+                .unwrap_or_else(|| vec![config_record(target, name, value)])
+        };
+        Ok(changes
+            .into_iter()
+            .filter(is_news)
+            .flat_map(records)
             .collect())
     }
 }

@@ -80,6 +80,10 @@ impl Controller {
         let reachability = &mut sessions.reachability;
         reachability.note(&self.image, id, &request.ottla_silent_leaders, now);
         reachability.check(broker, draft, now);
+        sessions.roll_call.note(id);
+        if self.follow_files(draft, &mut sessions.roll_call) {
+            self.follow_settings(draft);
+        }
         BrokerHeartbeatResponse {
             throttle_time_ms: 0,
             error_code: 0,

@@ -1,17 +1,18 @@
-//! ControllerRegistration (key 70): a controller tells its addresses and the features it supports.
-//! UnregisterController (key 94) ends that registration (KIP-1312).
+//! ControllerRegistration (key 70): a controller tells its addresses, the features it supports, and
+//! what its file says (see `files`). UnregisterController (key 94) ends that registration (KIP-1312).
 
 use metadata::{BrokerEndpoint, ControllerRegistration};
 use protocol::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, UnregisterControllerRequest,
     UnregisterControllerResponse,
 };
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, Mono};
 
 use crate::Controller;
 use crate::decided::is_small;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
+use crate::sessions::Sessions;
 
 /// A registration stays until an operator ends it, so their number is limited.
 const CONTROLLERS_MAX: usize = 256;
@@ -21,6 +22,8 @@ impl Controller {
         &self,
         request: &ControllerRegistrationRequest,
         draft: &mut Draft,
+        sessions: &mut Sessions,
+        _now: Mono,
     ) -> ControllerRegistrationResponse {
         let registered = registration_of(request).and_then(|new| {
             if self.image.controllers().any(|old| **old == new) {
@@ -35,6 +38,9 @@ impl Controller {
             draft.push(record);
             Ok(())
         });
+        if self.follow_files(draft, &mut sessions.roll_call) {
+            self.follow_settings(draft);
+        }
         let (error_code, error_message) = fields(registered);
         ControllerRegistrationResponse {
             throttle_time_ms: 0,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::configs::validate;
+use metadata::configs::{MIN_INSYNC_REPLICAS, validate};
 use metadata::{PartitionRegistration, TopicConfig, names};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -13,6 +13,7 @@ use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
 use crate::decided::{Decided, RECORDS_MAX};
+use crate::defaults::as_given;
 use crate::draft::Draft;
 use crate::error::Refused;
 use crate::ids::FreshIds;
@@ -111,8 +112,10 @@ impl Controller {
             self.assigned(topic, placer)?
         };
         let num_partitions = partitions.len() as i32;
-        let replication_factor = partitions.first().map_or(0, |p| p.replicas.len()) as i16;
-        self.add_min_isr(&mut configs, replication_factor);
+        let replicas = partitions.first().map_or(0, |p| p.replicas.len());
+        if let Some(default) = self.default_min_isr(replicas) {
+            configs.entry(MIN_INSYNC_REPLICAS.into()).or_insert(default);
+        }
 
         // The same order as in Kafka: topic, settings, partitions.
         let topic_record = TopicRecord {
@@ -135,21 +138,24 @@ impl Controller {
             records.push(partition.to_record(topic_id, index).into());
         }
 
-        let configs = (self.image.describe_new_topic(&configs).into_iter())
-            .map(|config| CreatableTopicConfigs {
-                name: config.name,
-                value: config.value,
-                read_only: config.read_only,
-                config_source: config.config_source,
-                is_sensitive: config.is_sensitive,
-            })
-            .collect();
+        let configs = (self
+            .image
+            .describe_new_topic(&configs, replicas)
+            .into_iter())
+        .map(|config| CreatableTopicConfigs {
+            name: config.name,
+            value: config.value,
+            read_only: config.read_only,
+            config_source: config.config_source,
+            is_sensitive: config.is_sensitive,
+        })
+        .collect();
         let result = CreatableTopicResult {
             name: topic.name.clone(),
             topic_id,
             error_message: None,
             num_partitions,
-            replication_factor,
+            replication_factor: replicas as i16,
             configs: Some(configs),
             ..Default::default()
         };
@@ -256,7 +262,8 @@ fn new_configs(given: &[CreatableTopicConfig]) -> Result<BTreeMap<Str, Str>, Ref
     for config in given {
         match &config.value {
             Some(value) => {
-                configs.insert(config.name.detached(), value.detached());
+                let value = as_given(&config.name, value.detached());
+                configs.insert(config.name.detached(), value);
             }
             None => without_value.push(config.name.as_str()),
         }

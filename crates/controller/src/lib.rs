@@ -47,6 +47,7 @@ mod delete_topics;
 mod draft;
 mod elect_leaders;
 mod error;
+mod files;
 mod ids;
 mod placement;
 mod reassignments;
@@ -140,7 +141,7 @@ apis! {
         list_reassignments;
     UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse: unregister_broker;
     RegisterController(ControllerRegistrationRequest) -> ControllerRegistrationResponse:
-        register_controller;
+        register_controller with sessions;
     UnregisterController(UnregisterControllerRequest) -> UnregisterControllerResponse:
         unregister_controller;
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse:
@@ -201,6 +202,7 @@ pub struct Controller {
     voters: Vec<BrokerId>,
     features: &'static [features::SupportedFeature],
     secrets: Secrets,
+    follows_files: bool,
     failure: Option<ImageError>,
 }
 
@@ -216,6 +218,7 @@ impl Controller {
             voters: Vec::new(),
             features: features::SUPPORTED,
             secrets: Secrets::default(),
+            follows_files: false,
             failure: None,
         }
     }
@@ -234,6 +237,11 @@ impl Controller {
 
     pub fn set_secrets(&mut self, secrets: Secrets) {
         self.secrets = secrets;
+    }
+
+    /// Whether the controllers report their files, so that an edit can take effect.
+    pub fn set_follows_files(&mut self, follows_files: bool) {
+        self.follows_files = follows_files;
     }
 
     /// The image with all decisions, also those that are not committed yet.
@@ -329,6 +337,11 @@ impl StateMachine for Controller {
                 draft.push(credential.to_record(user).into());
             }
         }
+        // A controller of an older version leaves the stored defaults when it sets the key.
+        if defaults::has_min_isr(&image) {
+            defaults::store_min_isr_defaults(&mut draft);
+        }
+        self.follow_files(&mut draft, &mut soft.sessions.roll_call);
         self.follow_settings(&mut draft);
         draft.write(&mut out.records);
         for broker in image.brokers().filter(|broker| !broker.fenced) {

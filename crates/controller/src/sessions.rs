@@ -11,6 +11,7 @@ use types::{BrokerId, Mono, sometimes};
 
 use crate::Controller;
 use crate::draft::Draft;
+use crate::files::RollCall;
 use crate::stalls::Stalls;
 use crate::unreachable::Reachability;
 
@@ -28,6 +29,7 @@ pub(crate) struct Sessions {
     fenced_at: BTreeMap<BrokerId, i64>,
     pub reachability: Reachability,
     pub stalls: Stalls,
+    pub roll_call: RollCall,
 }
 
 impl Sessions {

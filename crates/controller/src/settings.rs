@@ -1,14 +1,14 @@
 //! What follows from a change of settings.
 //!
 //! The ELR is safe only if the controller and the leader use the same `min.insync.replicas`. So with
-//! several brokers, the [`AGREED_KEYS`] come from the metadata log alone. The controller copies the
-//! values of its own `server.properties` there, unless the log has some.
+//! several brokers, the [`metadata::configs::AGREED_KEYS`] come from the metadata log alone. The module
+//! `files` copies them there.
 
-use metadata::configs::AGREED_KEYS;
-use metadata::{ConfigResource, Delta, Image, ResourceType};
+use metadata::{ConfigResource, Delta};
 use protocol::{ConfigRecord, MetadataRecord, Str};
 
 use crate::Controller;
+use crate::defaults::{has_min_isr, store_min_isr_defaults};
 use crate::draft::Draft;
 use crate::partition::Rules;
 
@@ -16,7 +16,10 @@ impl Controller {
     /// Completes a draft that may have changed settings, or the number of brokers.
     pub(crate) fn follow_settings(&self, draft: &mut Draft) {
         if draft.image().has_several_brokers() {
-            draft.extend(agree(draft.image()));
+            draft.extend(self.share_values(draft.image()));
+        }
+        if has_min_isr(&self.image) != has_min_isr(draft.image()) {
+            store_min_isr_defaults(draft);
         }
         for (old, new) in Delta::between(&self.image, draft.image()).changed {
             let old = Rules::of(&old.config);
@@ -40,27 +43,6 @@ impl Controller {
             }
         }
     }
-}
-
-/// The records that turn values of single nodes into values for all brokers.
-fn agree(image: &Image) -> Vec<MetadataRecord> {
-    let all = ConfigResource::new(ResourceType::Broker, "");
-    let mut records = Vec::new();
-    for key in AGREED_KEYS {
-        let mut value = image.static_config(key).map(Str::from);
-        for broker in image.brokers() {
-            // Such a value is from the time when this broker was the only one.
-            let one = ConfigResource::new(ResourceType::Broker, broker.id.to_string());
-            if let Some(own) = image.configs(&one).get(key) {
-                value = Some(own.clone());
-                records.push(config_record(&one, key.into(), None));
-            }
-        }
-        if value.is_some() && !image.configs(&all).contains_key(key) {
-            records.push(config_record(&all, key.into(), value));
-        }
-    }
-    records
 }
 
 /// `None` removes the setting.

@@ -53,7 +53,7 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
     (
         "per-broker key as cluster default",
         "",
-        "Cannot update these configs dynamically: [listeners]",
+        "Cannot update these configs dynamically: [listeners]. Ottla sets up its listeners at the start: edit the configuration, and restart one node after the other.",
     ),
     ("broker keys", "listeners", ""),
     // The key of the case above.

@@ -267,10 +267,11 @@ pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<O
 
 /// Says what to write in the place of a common mistake, such as an option of Kafka's scripts.
 fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
-    const OWNERS: [&str; 5] = [
+    const OWNERS: [&str; 6] = [
         "--topic",
         "--broker",
         "--all-brokers",
+        "--loggers",
         "--group",
         "--client-metrics",
     ];

@@ -1,5 +1,6 @@
 //! Logs on stderr, as text or JSON.
 
+mod levels;
 mod queue;
 
 use std::io::{IsTerminal, Write};
@@ -7,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Result;
+use broker::process::LogLevels;
 use clap::ValueEnum;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
@@ -15,6 +17,7 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Registry, fmt, reload};
 
+use self::levels::Levels;
 use self::queue::Queue;
 use crate::exit::Failure;
 use crate::output::{printable, tell};
@@ -23,8 +26,7 @@ use crate::settings::Settings;
 pub(crate) const LEVEL_KEY: &str = "ottla.log.level";
 const HOW: &str = "write a level (`info`), or levels of modules (`warn,ottla_broker=debug`)";
 
-/// Empty if `--log` was given.
-static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+static LEVELS: OnceLock<Arc<Levels>> = OnceLock::new();
 /// Only a node has one. Other commands wait for their reader.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
@@ -72,10 +74,13 @@ pub(crate) fn start(option: Option<&str>, default: &str, format: LogFormat) -> R
         LogFormat::Text => filtered.with(lines.fmt_fields(Printable)).init(),
         LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
     }
-    if option.is_none() {
-        FILTER.get_or_init(|| handle);
-    }
+    LEVELS.get_or_init(|| Arc::new(Levels::new(handle, option.is_some())));
     Ok(())
+}
+
+/// Lets a node change the levels at runtime.
+pub(crate) fn levels() -> Option<Arc<dyn LogLevels>> {
+    Some(LEVELS.get()?.clone())
 }
 
 pub(crate) fn stderr() -> Box<dyn Write> {
@@ -113,7 +118,7 @@ pub(crate) fn finish() {
 /// Logs from now on as the settings of a node say, unless `--log` was given.
 pub(crate) fn follow(settings: &Settings) -> Result<()> {
     let filter = filter_of(settings)?;
-    Ok(FILTER.get().map_or(Ok(()), |it| it.reload(filter))?)
+    Ok(LEVELS.get().map_or(Ok(()), |it| it.configure(filter))?)
 }
 
 pub(crate) fn filter_of(settings: &Settings) -> Result<Targets> {

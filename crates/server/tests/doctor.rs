@@ -363,3 +363,79 @@ fn a_hangup_reloads_each_of_several_nodes() {
             .success()
     );
 }
+
+#[test]
+fn edited_files_hold_unless_an_operator_has_set_the_key() {
+    let start = |dir, min_isr: u8| {
+        Node::start_in(dir, |command| {
+            command.args(["--nodes=3", "-Xottla.disk.reserve.bytes=0"]);
+            command.arg(format!("-Xmin.insync.replicas={min_isr}"));
+        })
+    };
+    let holds = |nodes: &Node, value: &str| {
+        let until = Instant::now() + Duration::from_secs(120);
+        let get = ["config", "get", "--broker=1", "min.insync.replicas"];
+        while nodes.ask(&[&get[..], &["--output=json"]].concat()).json()[0]["value"] != value {
+            assert!(Instant::now() < until, "{value}");
+        }
+    };
+    let nodes = start(start(TempDir::new(), 3).stop().1, 1);
+    holds(&nodes, "1");
+    let set = ["config", "set", "--all-brokers", "min.insync.replicas=2"];
+    nodes.ask(&set).expect(0);
+    holds(&nodes, "2");
+    let told = nodes.ask(&["doctor", "cluster"]).stdout;
+    for part in [
+        "min.insync.replicas=2 holds, because an operator has set it",
+        "`ottla config unset --all-brokers min.insync.replicas`",
+    ] {
+        assert!(told.contains(part), "{told}");
+    }
+    let unset = ["config", "unset", "--all-brokers", "min.insync.replicas"];
+    nodes.ask(&unset).expect(0);
+    holds(&nodes, "1");
+}
+
+#[test]
+fn a_start_names_the_value_that_overrules_its_file() {
+    let node = node_with("");
+    let set = [
+        "config",
+        "set",
+        "--all-brokers",
+        "ottla.durability=replicated",
+    ];
+    node.ask(&set).expect(0);
+    let dir = node.stop().1;
+    let log = fs::File::create(dir.join("log")).unwrap();
+    let node = Node::start_in(dir, |command| {
+        command.arg("-Xottla.durability=synced").stderr(log);
+    });
+    let told = fs::read_to_string(node.stop().1.join("log")).unwrap();
+    assert!(told.contains("ottla.durability=replicated holds"), "{told}");
+}
+
+#[test]
+fn log_levels_change_at_runtime() {
+    let dir = TempDir::new();
+    let log = fs::File::create(dir.join("log")).unwrap();
+    let node = Node::start_in(dir, |command| _ = command.stderr(log));
+    let level = |logger| {
+        let get = ["config", "get", "--loggers=1", logger, "--output=json"];
+        node.ask(&get).json()[0]["value"].clone()
+    };
+    let change = |verb, what| node.ask(&["config", verb, "--loggers=1", what]);
+    change("set", "ottla_storage=error").expect(0);
+    change("set", "ottla_broker=info").expect(0);
+    assert_eq!(
+        [level("root"), level("ottla_broker::api")],
+        ["WARN", "INFO"]
+    );
+    change("unset", "ottla_broker").expect(0);
+    assert_eq!(level("ottla_broker::api"), "WARN");
+    let refused = change("set", "kafka.controller=debug").stderr;
+    assert!(refused.contains("ottla_controller"), "{refused}");
+    // The node has logged only the change after which its level was `info`.
+    let told = fs::read_to_string(node.stop().1.join("log")).unwrap();
+    assert_eq!(told.matches("a log level has changed").count(), 1, "{told}");
+}

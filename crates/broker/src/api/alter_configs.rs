@@ -1,11 +1,17 @@
-//! IncrementalAlterConfigs and AlterConfigs (keys 44, 33). The controller decides.
+//! IncrementalAlterConfigs and AlterConfigs (keys 44, 33). The controller decides, except about
+//! log levels and what depends on this process.
+
+use std::collections::BTreeSet;
 
 use env::Env;
+use metadata::ResourceType;
+use protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
+use types::ErrorCode;
 
-use super::Call;
 use super::describe_configs::check_resource;
 use super::screened::Screened;
+use super::{Call, loggers};
 use crate::answer::Reply;
 use crate::guard::{AlterConfigs, needs};
 
@@ -13,7 +19,7 @@ needs!(AlterConfigsRequest, IncrementalAlterConfigsRequest:
     AlterConfigs on Topic, AlterConfigs on Group, AlterConfigs on Cluster);
 
 macro_rules! handler {
-    ($name:ident($request:ty) -> $response:ident) => {
+    ($name:ident($request:ty) -> $response:ident, $decide_here:expr) => {
         pub(crate) async fn $name<E: Env>(call: Call<'_, E>, mut request: $request) -> Reply {
             let screened = Screened::new(&mut request.resources, |it| {
                 let (kind, name) = (it.resource_type, &it.resource_name);
@@ -30,7 +36,28 @@ macro_rules! handler {
                         .audit_some(format_args!("change {key:.256} of '{name:.256}'"));
                 }
             }
+            let mut decided = $decide_here(&call, &mut request);
+            request.resources.retain(|it| {
+                let is_broker = it.resource_type == ResourceType::Broker.number();
+                let mut configs = it.configs.iter().filter(|_| is_broker);
+                let checked = configs.try_for_each(|config| {
+                    (call.context).check_connections_max(&config.name, config.value.as_deref())
+                });
+                let Err(why) = checked else { return true };
+                decided.push(protocol::$response::AlterConfigsResourceResponse {
+                    error_code: ErrorCode::INVALID_REQUEST.0,
+                    error_message: Some(why.into()),
+                    resource_type: it.resource_type,
+                    resource_name: it.resource_name.clone(),
+                });
+                false
+            });
+            let keys = BTreeSet::from_iter(
+                (decided.iter()).map(|it| (it.resource_type, it.resource_name.clone())),
+            );
+            let screened = screened.without(|key| keys.contains(key));
             let (mut response, refused) = screened.forward(&call, request).await;
+            response.responses.extend(decided);
             for ((resource_type, resource_name), error) in refused {
                 response
                     .responses
@@ -46,5 +73,21 @@ macro_rules! handler {
     };
 }
 
-handler!(incremental(IncrementalAlterConfigsRequest) -> incremental_alter_configs_response);
-handler!(replace(AlterConfigsRequest) -> alter_configs_response);
+handler!(incremental(IncrementalAlterConfigsRequest) -> incremental_alter_configs_response, alter_loggers);
+handler!(replace(AlterConfigsRequest) -> alter_configs_response, |_, _| Vec::new());
+
+/// Takes the log levels out of the request, and changes them.
+fn alter_loggers<E: Env>(
+    call: &Call<'_, E>,
+    request: &mut IncrementalAlterConfigsRequest,
+) -> Vec<AlterConfigsResourceResponse> {
+    let kind = ResourceType::BrokerLogger.number();
+    let resources = request
+        .resources
+        .extract_if(.., |it| it.resource_type == kind);
+    loggers::alter(
+        call.context,
+        &Vec::from_iter(resources),
+        request.validate_only,
+    )
+}

@@ -7,7 +7,7 @@ use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_configs_response::DescribeConfigsResult;
 use types::ErrorCode;
 
-use super::Call;
+use super::{Call, loggers};
 use crate::answer::Reply;
 use crate::findings;
 use crate::guard::{Access, DescribeConfigs, Group, Operation, Topic, needs};
@@ -56,6 +56,11 @@ pub(crate) async fn handle<E: Env>(
                 let keys = asked.configuration_keys.iter().flatten();
                 let damaged = damaged.as_ref().filter(|_| wants_damaged(asked));
                 (result.configs).extend(findings::describe(&context, damaged, keys));
+            }
+            if asked.resource_type == ResourceType::BrokerLogger.number() && result.error_code == 0
+            {
+                let keys = asked.configuration_keys.as_deref().unwrap_or_default();
+                result.configs = loggers::describe(&context, keys);
             }
         }
         response.results.extend(refused);

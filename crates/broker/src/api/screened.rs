@@ -24,6 +24,12 @@ impl<K: Send> Screened<K> {
         Screened(keys)
     }
 
+    /// Forgets the items that this broker has answered by itself.
+    pub fn without(mut self, is_answered: impl Fn(&K) -> bool) -> Screened<K> {
+        self.0.retain(|(key, _)| !is_answered(key));
+        self
+    }
+
     /// Sends the rest to the controller. Returns its response, and the errors of all items that the
     /// response lacks. Without a controller, or if its disk is full, those are all items.
     pub async fn forward<E: Env, R: ToController>(

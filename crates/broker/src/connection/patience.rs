@@ -32,8 +32,8 @@ impl<E: Env> Patience<'_, E> {
     pub fn lasts(&self, began: Mono, pool: Option<&Memory>) -> bool {
         let (context, limits) = (self.context, &self.context.config.limits);
         let has_room = !self.must_be_node
-            && context.connection_slots.available_permits() > limits.open_files.connections / 2
-            && context.per_address.of(self.client) <= limits.connections_max_of(self.client) / 2
+            && context.free_connections() > Some(context.connections_max() / 2)
+            && context.per_address.of(self.client) <= context.connections_max_of(self.client) / 2
             && pool.is_none_or(Memory::is_mostly_free);
         (has_room || mutant!("WIR-patience/b"))
             && context.env.clock().mono()

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use env::Env;
+use env::{Env, race};
 use futures_util::future::try_join3;
+use metadata::configs::agreed;
 use protocol::{
     AddRaftVoterRequest, ControllerRegistrationRequest, RemoveRaftVoterRequest, Str,
     UpdateRaftVoterRequest,
@@ -18,6 +19,7 @@ use protocol::{
 use raft::{Endpoint, ReplicaKey};
 use types::{ErrorCode, Uuid};
 
+use super::file;
 use crate::config::Roles;
 use crate::context::Context;
 use crate::forward::{ToController, describe_request, partition_of};
@@ -26,7 +28,7 @@ use crate::quorum::{QuorumError, Status};
 use crate::wait::pause;
 
 const RETRY_MS: i64 = 200;
-/// The time for a new address to reach this node's own log.
+/// The time for a new address or registration to reach this node's own log.
 const UPDATE_MS: i64 = 1_000;
 /// Nodes that are started together have joined after this time.
 const THIRD_VOTER_MS: i64 = 10_000;
@@ -37,7 +39,6 @@ pub(crate) struct Applicant<E: Env> {
     pub context: Arc<Context<E>>,
     pub me: ReplicaKey,
     pub endpoint: Endpoint,
-    pub incarnation_id: Uuid,
 }
 
 impl<E: Env> Applicant<E> {
@@ -110,17 +111,29 @@ impl<E: Env> Applicant<E> {
         let is_dedicated = context.config.cluster.roles == Roles::Controller;
         let must_register = |status: &Status| is_dedicated || !status.voters.is_only(self.me);
         let mut status = context.controller.quorum.status.clone();
-        let _ = status.wait_for(must_register).await;
+        let mut images = context.image.clone();
+        if context.process.has_file {
+            let has_brokers = images.wait_for(|it| file::has_other_brokers(it));
+            race(status.wait_for(must_register), has_brokers).await;
+        } else {
+            let _ = status.wait_for(must_register).await;
+        }
         loop {
             let response = context.controller.insist(&self.registration()).await;
             check(response.error_code).map_err(QuorumError::Registration)?;
             // An operator can unregister a controller while it has no vote. If it becomes a voter
             // again, upgrades need to know its features.
-            for is_voter in [false, true] {
-                let changed = status.wait_for(|it| it.voters.contains(self.me) == is_voter);
-                if changed.await.is_err() {
-                    return Ok(());
-                }
+            let may_be_gone = if context.process.has_file {
+                // A late registration of the process before this one would also report the old file.
+                pause(&context.env, UPDATE_MS).await;
+                let is_gone = images.wait_for(|it| !file::is_registered(context, it));
+                is_gone.await
+            } else {
+                status.wait_for(|it| !it.voters.contains(self.me)).await
+            };
+            let is_voter = status.wait_for(|it| it.voters.contains(self.me));
+            if may_be_gone.is_err() || is_voter.await.is_err() {
+                return Ok(());
             }
         }
     }
@@ -229,6 +242,8 @@ impl<E: Env> Applicant<E> {
                 min_supported_version: feature.level_min,
                 max_supported_version: feature.level_max,
             });
+        let image = self.context.image();
+        let file = agreed::report(&image).filter(|_| self.context.process.has_file);
         let Endpoint {
             listener,
             host,
@@ -236,7 +251,7 @@ impl<E: Env> Applicant<E> {
         } = &self.endpoint;
         ControllerRegistrationRequest {
             controller_id: self.me.id.0,
-            incarnation_id: self.incarnation_id,
+            incarnation_id: self.context.incarnation_id,
             zk_migration_ready: false,
             listeners: vec![registration::Listener {
                 name: listener.into(),
@@ -250,7 +265,7 @@ impl<E: Env> Applicant<E> {
                     .protocol()
                     .number(),
             }],
-            features: features.collect(),
+            features: features.chain(file.map(|it| (&it).into())).collect(),
         }
     }
 }

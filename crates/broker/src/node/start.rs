@@ -33,10 +33,11 @@ use crate::log_dirs::moves::{self, Moves};
 use crate::log_dirs::{self, assignments};
 use crate::membership::broker::Lifecycle;
 use crate::membership::voter::Applicant;
-use crate::membership::{evidence, join, returning};
+use crate::membership::{evidence, file, join, returning};
 use crate::memory::Memory;
 use crate::monitor::{Counters, Monitor};
 use crate::peers::Peers;
+use crate::process::Process;
 use crate::producer_ids::ProducerIds;
 use crate::publish::Publisher;
 use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, missed, voters};
@@ -72,7 +73,7 @@ impl<E: Env> Node<E> {
     /// # Errors
     /// Something failed. Everything that was started is stopped again.
     pub async fn start(env: E, config: BrokerConfig) -> Result<Node<E>, StartError> {
-        Node::start_with(env, config, |_| {}).await
+        Node::start_with(env, config, Process::default(), |_| {}).await
     }
 
     /// The same, and hands out a monitor before the node waits for its cluster and opens its logs.
@@ -84,17 +85,32 @@ impl<E: Env> Node<E> {
         config: BrokerConfig,
         take: impl FnOnce(Monitor<E>),
     ) -> Result<Node<E>, StartError> {
-        Node::start_with(env, config, |context| take(Monitor::new(context))).await
+        Node::start_in(env, config, Process::default(), take).await
+    }
+
+    /// The same, for a node that has a process of its own.
+    ///
+    /// # Errors
+    /// See [`Node::start`].
+    pub async fn start_in(
+        env: E,
+        config: BrokerConfig,
+        process: Process,
+        take: impl FnOnce(Monitor<E>),
+    ) -> Result<Node<E>, StartError> {
+        Node::start_with(env, config, process, |context| take(Monitor::new(context))).await
     }
 
     async fn start_with(
         env: E,
         config: BrokerConfig,
+        process: Process,
         before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<Node<E>, StartError> {
         config.check().map_err(StartError::Settings)?;
         let (ready, is_ready) = watch::channel(false);
-        let (node, wait_ms) = Box::pin(Node::launch(env, config, is_ready, before_serving)).await?;
+        let (node, wait_ms) =
+            Box::pin(Node::launch(env, config, process, is_ready, before_serving)).await?;
         let admitted = async {
             if wait_ms > 0 {
                 tracing::info!(
@@ -111,6 +127,9 @@ impl<E: Env> Node<E> {
             }
             Either::Second(()) => {
                 ready.send_replace(true);
+                if node.context.process.has_file {
+                    file::announce(&node.context).await;
+                }
                 Ok(node)
             }
         }
@@ -120,6 +139,7 @@ impl<E: Env> Node<E> {
     async fn launch(
         env: E,
         config: BrokerConfig,
+        process: Process,
         is_ready: watch::Receiver<bool>,
         before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<(Node<E>, i64), StartError> {
@@ -202,6 +222,7 @@ impl<E: Env> Node<E> {
             mailbox,
             random,
             ran_out: logs.placement().dirs()[0].ran_out.clone(),
+            has_file: process.has_file,
         };
         let (tasks, failure) = (Tasks::new(&env), Failure::new());
         let quorum = failure
@@ -272,6 +293,8 @@ impl<E: Env> Node<E> {
             departures,
             connection_ids: AtomicU64::new(1),
             config,
+            process,
+            incarnation_id,
         });
         before_serving(&context);
         let mut node = Node {
@@ -299,7 +322,6 @@ impl<E: Env> Node<E> {
                 context: context.clone(),
                 me: identity.key,
                 endpoint,
-                incarnation_id,
             };
             node.tasks
                 .spawn("voter", node.failure.clone().watch(applicant.run()));

@@ -51,6 +51,7 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         controller.set_voters(self.voter_ids());
         controller.set_features(self.features);
         controller.set_secrets(self.secrets.clone());
+        controller.set_follows_files(self.has_file);
         (controller, end.position())
     }
 

@@ -113,6 +113,8 @@ pub(crate) struct QuorumParts<E: Env> {
     pub random: ChaCha8Rng,
     /// Notified when the disk is full.
     pub ran_out: Arc<Notify>,
+    /// See [`crate::process::Process::has_file`].
+    pub has_file: bool,
 }
 
 /// A finished operation.
@@ -169,6 +171,7 @@ struct Quorum<E: Env> {
     log: Option<MetadataLog<E>>,
     must_reopen: bool,
     secrets: ::controller::Secrets,
+    has_file: bool,
     /// Grows when records leave the end of the log. Reads from before are ignored.
     generation: u64,
     state_file: StateFile<E::Disk>,
@@ -213,6 +216,7 @@ impl<E: Env> QuorumTask<E> {
             settings: parts.empty.broker_config().clone(),
             empty: parts.empty,
             secrets: config.security.secrets.clone(),
+            has_file: parts.has_file,
             state_file: StateFile::new(env.disk().clone(), parts.logs.path()),
             logs: parts.logs,
             log: None,

@@ -2,7 +2,9 @@
 
 use broker::{Limits, OpenFiles};
 use env::{Clock, Env};
-use protocol::ApiVersionsRequest;
+use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
+use types::ErrorCode;
 use world::{NetworkProfile, Profile};
 
 use crate::site::{Heard, OTHER_PORT, PORT, Site, Wire, limits, pause};
@@ -68,6 +70,52 @@ fn connections_beyond_the_limit_wait_for_one_to_end() {
         assert!(matches!(heard, Heard::Frame(_)), "{heard:?}");
     });
     assert_eq!(site.refused("internal"), 0);
+}
+
+/// Sets a key for all brokers, or deletes it.
+async fn set(wire: &mut Wire, key: &str, value: Option<&str>) -> ErrorCode {
+    let resources = vec![AlterConfigsResource {
+        resource_type: 4,
+        resource_name: "".into(),
+        configs: vec![AlterableConfig {
+            name: key.into(),
+            config_operation: value.is_none().into(),
+            value: value.map(Into::into),
+        }],
+    }];
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
+    let response = wire.ask(&request, 1, 60_000).await.unwrap();
+    assert_eq!(response.responses.len(), 1);
+    ErrorCode(response.responses[0].error_code)
+}
+
+#[test]
+fn limits_of_connections_change_at_runtime() {
+    let mut site = Site::new(limits(), &[]);
+    site.client(|env| async move {
+        let operator = &mut Wire::to(&env, PORT).await;
+        let too_many = set(operator, "max.connections", Some("1000000")).await;
+        assert_eq!(too_many, ErrorCode::INVALID_REQUEST);
+        set(operator, "max.connections", Some("1")).await;
+        let mut waiting = Wire::to(&env, PORT).await;
+        assert!(!is_served(&mut waiting).await);
+        set(operator, "max.connections", None).await;
+        assert!(matches!(waiting.hear(1000).await, Heard::Frame(_)));
+
+        set(operator, "max.connections.per.ip", Some("2")).await;
+        assert_eq!(Wire::to(&env, PORT).await.hear(1000).await, Heard::Closed);
+        set(operator, "max.connections.per.ip", None).await;
+
+        set(operator, "max.connection.creation.rate", Some("2")).await;
+        let start = env.clock().mono();
+        for _ in 0..60 {
+            assert!(is_served(&mut Wire::to(&env, PORT).await).await);
+        }
+        assert!(env.clock().mono().since(start).as_secs() >= 10);
+    });
 }
 
 /// How long a client waits after 100 connections that were reset before they were accepted.

@@ -21,6 +21,7 @@ mod compaction;
 mod connections;
 mod coordinator;
 mod cut_links;
+mod edited_files;
 mod failover;
 mod followers;
 mod founding;

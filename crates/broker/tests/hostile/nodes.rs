@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker::monitor::Monitor;
+use broker::process::Process;
 use broker::{BrokerConfig, ClusterConfig, ListenerConfig, Node};
 use env::{Disk, Env, File, OpenOptions};
 use protocol::create_topics_request::CreatableTopic;
@@ -29,6 +30,8 @@ pub struct Nodes {
     pub world: World,
     pub client: NodeId,
     pub machines: BTreeMap<i32, NodeId>,
+    /// For the machines that are added from now on.
+    pub process: Process,
     started: Started,
     configs: BTreeMap<i32, Arc<Mutex<BrokerConfig>>>,
 }
@@ -83,6 +86,7 @@ impl Nodes {
             world,
             client,
             machines: BTreeMap::new(),
+            process: Process::default(),
             started: Started::default(),
             configs: BTreeMap::new(),
         };
@@ -94,11 +98,13 @@ impl Nodes {
     pub fn add(&mut self, n: i32, config: BrokerConfig) {
         let (started, config) = (self.started.clone(), Arc::new(Mutex::new(config)));
         self.configs.insert(n, config.clone());
+        let process = self.process.clone();
         let id = self.world.start_node(&host(n), move |env| {
+            let process = process.clone();
             let (config, started) = (config.lock().unwrap().clone(), started.clone());
             async move {
                 let (env, mut monitor) = (machine(env, Descriptors::unlimited()), None);
-                let node = Node::start_monitored(env, config, |it| monitor = Some(it)).await;
+                let node = Node::start_in(env, config, process, |it| monitor = Some(it)).await;
                 let node = node.map(|it| (it, Arc::new(monitor.unwrap())));
                 started
                     .lock()
@@ -113,9 +119,14 @@ impl Nodes {
     /// Stops a node in order, and starts it with another configuration.
     pub fn restart_with(&mut self, n: i32, config: BrokerConfig) -> Result<(), String> {
         self.stop(n);
-        *self.configs[&n].lock().unwrap() = config;
+        self.configure(n, config);
         self.start(n);
         self.ready(n)
+    }
+
+    /// Sets the configuration of the next start.
+    pub fn configure(&mut self, n: i32, config: BrokerConfig) {
+        *self.configs[&n].lock().unwrap() = config;
     }
 
     /// Waits a minute for the start of a node to end.

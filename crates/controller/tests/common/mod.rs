@@ -108,8 +108,17 @@ impl Host {
 
     /// Replays the log with a new controller.
     pub fn restart(&mut self, static_configs: &BTreeMap<String, String>) {
+        self.restart_as(static_configs, |_| ());
+    }
+
+    pub fn restart_as(
+        &mut self,
+        static_configs: &BTreeMap<String, String>,
+        prepare: impl FnOnce(&mut Controller),
+    ) {
         self.seed += 1;
         self.controller = controller(static_configs, self.seed);
+        prepare(&mut self.controller);
         for record in &self.log {
             self.controller.replay(record);
         }

@@ -2,6 +2,7 @@
 
 use super::compaction::CleanerConfig;
 use super::resolve::Layers;
+use super::runtime::ConnectionLimits;
 
 /// The only value of `replica.selector.class` that Ottla knows.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -30,6 +31,7 @@ pub struct BrokerConfig {
     pub connections_max_idle_ms: i64,
     pub max_connections: i32,
     pub max_connections_per_ip: i32,
+    pub connection_limits: ConnectionLimits,
     pub max_incremental_fetch_session_cache_slots: i32,
     pub max_request_partition_size_limit: i32,
     pub request_timeout_ms: i32,
@@ -122,6 +124,7 @@ impl BrokerConfig {
             },
             max_connections: int("max.connections"),
             max_connections_per_ip: int("max.connections.per.ip"),
+            connection_limits: ConnectionLimits::resolve(layers),
             max_incremental_fetch_session_cache_slots: int(
                 "max.incremental.fetch.session.cache.slots",
             ),

@@ -12,7 +12,9 @@ use types::ErrorCode;
 use super::key::{ConfigKey, Update};
 use super::resolve::{Configs, Source, Synonym, broker_key_of_group_key};
 use super::resource::{ConfigResource, ResourceType};
-use super::{Scope, find, keys};
+use super::{
+    MIN_INSYNC_REPLICAS, SAFE_MIN_ISR, SAFE_REPLICAS, STORED_SAFE_MIN_ISR, Scope, find, keys,
+};
 use crate::image::Image;
 use crate::names;
 
@@ -100,7 +102,8 @@ impl Image {
                 Ok(()) => {
                     let own = ConfigResource::new(ResourceType::Topic, name.clone());
                     let asked = resource.configuration_keys.as_deref().unwrap_or_default();
-                    self.describe_topic(self.configs(&own), wanted, asked)
+                    let replicas = self.topic(name).map_or(0, |it| it.replication_factor());
+                    self.describe_topic(self.configs(&own), replicas, wanted, asked)
                 }
             },
             Some(ResourceType::Broker) if name.is_empty() => self.describe_all_brokers(wanted),
@@ -169,6 +172,7 @@ impl Image {
     fn describe_topic(
         &self,
         own: &Configs,
+        replicas: usize,
         wanted: Wanted,
         asked: &[Str],
     ) -> Vec<DescribeConfigsResourceResult> {
@@ -177,17 +181,27 @@ impl Image {
             .filter(|key| asked.is_empty() || asked.iter().any(|it| it == key.name))
             .filter(|key| key.is_listed || own.contains_key(key.name))
             .map(|key| {
-                let value = layers.topic_text(own, key).map(|value| value.into_owned());
-                entry(key, value, false, layers.topic_synonyms(own, key), wanted)
+                let mut value = layers.topic_text(own, key).map(|value| value.into_owned());
+                let mut synonyms = layers.topic_synonyms(own, key);
+                if key.name == MIN_INSYNC_REPLICAS && own.contains_key(key.name) {
+                    show_safe_min_isr(&mut synonyms, replicas);
+                    value = synonyms.first().map(|it| it.value.clone());
+                }
+                entry(key, value, false, synonyms, wanted)
             })
             .collect()
     }
 
     /// The settings in a CreateTopics response. `own` are the settings of the topic itself.
     #[must_use]
-    pub fn describe_new_topic(&self, own: &Configs) -> Vec<DescribeConfigsResourceResult> {
+    pub fn describe_new_topic(
+        &self,
+        own: &Configs,
+        replicas: usize,
+    ) -> Vec<DescribeConfigsResourceResult> {
         self.describe_topic(
             own,
+            replicas,
             Wanted {
                 synonyms: false,
                 documentation: false,
@@ -304,6 +318,19 @@ impl Image {
                 entry(key, value, false, synonyms, wanted)
             })
             .collect()
+    }
+}
+
+/// Corrects the default of `min.insync.replicas`. The first of the `synonyms` is stored with the topic.
+fn show_safe_min_isr(synonyms: &mut Vec<Synonym>, replicas: usize) {
+    let is_default = synonyms[0].value == STORED_SAFE_MIN_ISR;
+    if is_default {
+        synonyms.retain(|it| it.source == Source::Default);
+    }
+    if let Some(default) = synonyms.last_mut()
+        && (is_default || replicas >= SAFE_REPLICAS)
+    {
+        default.value = SAFE_MIN_ISR.to_string();
     }
 }
 

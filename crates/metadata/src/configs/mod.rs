@@ -7,10 +7,13 @@
 //! * [`resolve`] finds the value that is in effect, and where it was set.
 //! * [`topic`] and [`broker`] are typed structs for the broker.
 //! * [`validate`] checks changes, with Kafka's error messages.
+//! * [`runtime`] says what Ottla does instead of changes that only Kafka makes at runtime.
+//! * [`agreed`] compares the values of a cluster with the files of its controllers.
 //! * [`describe`] answers DescribeConfigs requests.
 //! * [`removed`] lists keys of older versions of Kafka.
 //! * [`page`] writes the page of the documentation.
 
+pub mod agreed;
 pub mod broker;
 pub mod client_metrics;
 pub mod compaction;
@@ -20,6 +23,7 @@ pub mod page;
 pub mod removed;
 pub mod resolve;
 pub mod resource;
+pub mod runtime;
 mod suggest;
 mod table;
 pub mod throttle;
@@ -33,11 +37,20 @@ pub use suggest::{distance, suggest};
 /// value of a topic and the value for all brokers count. All are defaults of topics.
 pub const AGREED_KEYS: [&str; 3] = [
     MIN_INSYNC_REPLICAS,
-    "ottla.durability",
+    DURABILITY,
     "unclean.leader.election.enable",
 ];
 
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub const DURABILITY: &str = "ottla.durability";
+
+/// A topic with at least so many replicas has [`SAFE_MIN_ISR`], if nobody has set the key.
+pub const SAFE_REPLICAS: usize = 3;
+pub const SAFE_MIN_ISR: i32 = 2;
+
+/// The controller stores that default among the settings of the topic, so that brokers of every version
+/// use the same number. This spelling tells it from a value that somebody has set.
+pub const STORED_SAFE_MIN_ISR: &str = "02";
 
 /// What a key belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,7 +13,7 @@ use types::ErrorCode;
 use super::client_metrics::selector;
 use super::key::{ConfigKey, Status, Update, Value};
 use super::resolve::{Configs, Layers};
-use super::{Scope, find, removed, suggest};
+use super::{Scope, find, removed, runtime, suggest};
 use crate::names;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,9 +173,13 @@ pub fn broker(configs: &Configs, is_for_all: bool) -> Result<(), ConfigError> {
     };
     let updates = |key: Option<&ConfigKey>| key.map(|key| key.update);
     if let Some(names) = named(&|_, key| updates(key) == Some(Update::ReadOnly)) {
-        return Err(ConfigError::request(format!(
-            "Cannot update these configs dynamically: [{names}]"
-        )));
+        let why = format!("Cannot update these configs dynamically: [{names}]");
+        return Err(ConfigError::request(
+            match names.split(", ").find_map(runtime::instead) {
+                Some(instead) => format!("{why}. {instead}"),
+                None => why,
+            },
+        ));
     }
     if let Some(name) = keys
         .iter()
@@ -199,6 +203,14 @@ pub fn broker(configs: &Configs, is_for_all: bool) -> Result<(), ConfigError> {
         return Err(ConfigError::request(format!(
             "Cannot update these configs at default cluster level, broker id must be specified: [{names}]"
         )));
+    }
+    let overrides = configs.get(runtime::PER_IP_OVERRIDES);
+    if integer(&values, runtime::MAX_CONNECTIONS_PER_IP) == Some(0)
+        && overrides.is_none_or(|it| it.trim().is_empty())
+    {
+        return Err(ConfigError::request(
+            "max.connections.per.ip can be 0 only together with max.connections.per.ip.overrides.",
+        ));
     }
     ranges_of_times(&values).map_err(ConfigError::request)
 }

@@ -19,13 +19,13 @@ keys! {
         "The listeners on which the controller is reached." Partly(CONTROLLERS);
     "connections.max.idle.ms" Long "600000" [Any] Medium ReadOnly
         "How long a connection may be idle before the broker closes it." Implemented;
-    "max.connections" Int "2147483647" [AtLeast(0)] Medium ReadOnly
+    "max.connections" Int "2147483647" [AtLeast(0)] Medium ClusterWide
         "How many connections the broker accepts in all; at most half of the files that the process may have open, which is also the default." Implemented;
-    "max.connections.per.ip" Int "2147483647" [AtLeast(0)] Medium ReadOnly
+    "max.connections.per.ip" Int "2147483647" [AtLeast(0)] Medium ClusterWide
         "How many connections the broker accepts from one address." Implemented;
-    "max.connections.per.ip.overrides" String "" [Any] Medium ReadOnly
+    "max.connections.per.ip.overrides" String "" [Any] Medium ClusterWide
         "Exceptions to max.connections.per.ip, as address:number." Implemented;
-    "max.connection.creation.rate" Int "2147483647" [AtLeast(0)] Medium ReadOnly
+    "max.connection.creation.rate" Int "2147483647" [AtLeast(0)] Medium ClusterWide
         "How many connections a second the broker accepts." Partly("A listener that other nodes use closes further connections of clients, and does not delay them.");
     "connection.failed.authentication.delay.ms" Int "100" [AtLeast(0)] Low ReadOnly
         "How long the broker waits before it closes a connection whose authentication has failed." Implemented;

@@ -390,7 +390,7 @@ async fn raise_min_isr(admin: &mut Admin<TokioEnv>, topics: &[Topic]) -> Result<
         if entries
             .iter()
             .flatten()
-            .any(|entry| entry.config_source == SOURCE_DEFAULT)
+            .any(|it| it.config_source == SOURCE_DEFAULT && it.value.as_deref() == Some("1"))
         {
             changes.push((
                 topic,

@@ -60,6 +60,9 @@ struct Owner {
     /// The defaults of all brokers. A broker's own setting takes precedence.
     #[arg(long)]
     all_brokers: bool,
+    /// The log levels of a broker. A restart resets them.
+    #[arg(long, value_name = "ID")]
+    loggers: Option<i32>,
     /// A group.
     #[arg(long, value_name = "NAME", add = completion::groups())]
     group: Option<String>,
@@ -70,6 +73,13 @@ struct Owner {
 
 impl Owner {
     fn resource(&self) -> Resource {
+        if let Some(id) = self.loggers {
+            let kind = ResourceKind::BrokerLogger;
+            return Resource {
+                kind,
+                ..Resource::broker(id)
+            };
+        }
         match (&self.topic, self.broker, &self.group) {
             (Some(topic), _, _) => Resource::topic(topic.as_str()),
             (_, Some(id), _) => Resource::broker(id),
@@ -93,6 +103,9 @@ impl Owner {
 
 impl std::fmt::Display for Owner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(id) = self.loggers {
+            return write!(f, "the log of broker {id}");
+        }
         match (&self.topic, self.broker, &self.group) {
             (Some(topic), _, _) => write!(f, "topic {topic}"),
             (_, Some(id), _) => write!(f, "broker {id}"),
@@ -131,6 +144,7 @@ struct Get {
 Examples:
   ottla config set --topic orders retention.ms=7d
   ottla config set --all-brokers log.retention.ms=86400000
+  ottla config set --loggers 1 ottla_controller=debug
   ottla config set --topic orders max.message.bytes=10485760 --dry-run
 
 Replaces: kafka-configs.sh --alter --add-config")]
@@ -217,7 +231,12 @@ pub(crate) fn run(args: &Config, output: Output) -> Result<Exit> {
             Ok(Exit::Ok)
         }
         Command::Set(set) => {
-            let changes = changes(&set.settings, &[])?;
+            let mut changes = changes(&set.settings, &[])?;
+            if set.owner.loggers.is_some() {
+                // `--log` takes levels in lower case, and brokers only in upper case.
+                let levels = changes.values_mut().flatten();
+                levels.for_each(|it| it.make_ascii_uppercase());
+            }
             change(args, &set.owner, changes, set.dry_run, output)
         }
         Command::Unset(unset) => {
@@ -358,11 +377,16 @@ fn refused<'a>(
     let keys: Vec<&str> = keys.into_iter().collect();
     match error.code() {
         // Brokers give this code for an unknown broker id: waiting does not help.
-        Some(ErrorCode::BROKER_NOT_AVAILABLE) if kind == ResourceKind::Broker => {
+        Some(ErrorCode::BROKER_NOT_AVAILABLE)
+            if matches!(kind, ResourceKind::Broker | ResourceKind::BrokerLogger) =>
+        {
             failure.exit = Exit::NotFound;
             failure.next("`ottla cluster info` shows the brokers")
         }
         Some(ErrorCode::INVALID_CONFIG | ErrorCode::INVALID_REQUEST) => {
+            if kind == ResourceKind::BrokerLogger {
+                return failure.next("`ottla config get --loggers ID` shows the loggers");
+            }
             if suggest(&mut failure, kind, keys.iter().copied()) {
                 return failure;
             }

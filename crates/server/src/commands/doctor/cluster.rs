@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use broker::findings::{OVERRULED_SETTINGS, OverruledSetting};
 use clap::Args;
 use client::admin::Resource;
 use client::{Admin, Error};
 use env_tokio::TokioEnv;
 
 use super::{Checks, FAILED, OK, connect, host};
+use crate::commands::cluster::findings::Findings;
 use crate::commands::cluster::health::{self, BROKEN};
 use crate::commands::config;
 use crate::commands::txn::Search;
@@ -150,8 +152,12 @@ pub(super) async fn brokers(admin: &mut Admin<TokioEnv>) -> Result<Vec<i32>> {
 
 async fn settings(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
     let mut values: BTreeMap<String, BTreeMap<i32, String>> = BTreeMap::new();
+    let mut overruled: BTreeSet<OverruledSetting> = BTreeSet::new();
     for id in brokers(admin).await? {
         let what = format!("broker {id}");
+        let findings = Findings::ask(admin, id, &[OVERRULED_SETTINGS]).await;
+        let findings = findings.and_then(Result::ok).unwrap_or_default();
+        overruled.append(&mut findings.json(OVERRULED_SETTINGS).unwrap_or_default());
         for setting in config::entries(admin, Resource::broker(id), None, &what).await? {
             let value = setting
                 .value
@@ -164,8 +170,11 @@ async fn settings(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()
         let differs = values.values().collect::<BTreeSet<_>>().len() > 1;
         differs && !OF_ONE_NODE.iter().any(|start| key.starts_with(start))
     });
-    if values.is_empty() {
+    if values.is_empty() && overruled.is_empty() {
         checks.ok("settings", "all brokers have the same");
+    }
+    for it in overruled {
+        checks.warn("settings", it.what, it.next);
     }
     for (key, values) in values {
         let values = values.iter().map(|(id, it)| format!("{it} on broker {id}"));

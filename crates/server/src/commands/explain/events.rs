@@ -28,8 +28,12 @@ pub(super) const EVENTS: &[Event] = events! {
         "Check the disk. If no other replica has the records, they are only in a backup.";
     "compaction_failed" "A pass of compaction ended early, or could not read a batch. No record is lost."
         "If it repeats, check the free space, and the log with `ottla log verify DIR`.";
+    "config_adopted" "The files of all controllers agree on a new value of a key that is equal on all nodes, and the cluster uses it."
+        "Nothing if you have edited the files. `ottla config set --all-brokers` takes precedence over them.";
     "config_needs_restart" "After SIGHUP: a key has a new value, but the node reads this key only at its start."
         "Restart the node, or use `ottla config set --all-brokers` if the message names it.";
+    "config_overruled" "A key must be equal on all nodes, and a file has another value than the one that holds."
+        "Do what the message says. `ottla doctor cluster` shows whether this is still so.";
     "config_reload_failed" "After SIGHUP: the configuration is invalid. The node goes on with the old one."
         "Correct it before the next restart. `ottla config lint` checks it.";
     "config_reloaded" "After SIGHUP: the node has read its configuration, and uses the keys in `changed`."

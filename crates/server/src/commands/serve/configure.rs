@@ -211,7 +211,8 @@ pub(crate) fn is_reloadable(key: &str) -> bool {
     let name = family(key).first().map_or(key, |(name, _)| name);
     let is_dynamic = configs::find(Scope::Broker, name)
         .is_some_and(|it| it.update != Update::ReadOnly && it.status == Status::Implemented);
-    key == LEVEL_KEY || (is_dynamic && !is_agreed(key))
+    // The node has turned the file's limits of connections into `broker::Limits`.
+    key == LEVEL_KEY || (is_dynamic && !is_agreed(key) && !key.starts_with("max.connection"))
 }
 
 fn is_agreed(key: &str) -> bool {

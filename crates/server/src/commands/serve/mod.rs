@@ -127,8 +127,12 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         std::fs::create_dir_all(&data)
             .map_err(StorageError::io(&data))
             .map_err(|error| Failure::storage("cannot create the data directory", error))?;
+        let process = broker::process::Process {
+            has_file: true,
+            log_levels: logging::levels(),
+        };
         let mut watched = None;
-        let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
+        let starting = Node::start_in(runtime.env().clone(), config, process, |monitor| {
             let monitor = watched.insert(Arc::new(monitor));
             flight.follow(monitor.flight_recorder());
             if let Some(exporter) = &exporter {

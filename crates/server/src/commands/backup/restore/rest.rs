@@ -34,7 +34,14 @@ pub(super) async fn defaults(
     let missing = missing(admin, place, &Str::new(), &manifest.defaults).await;
     let missing = missing
         .map_err(|it| tally.failed(&Failure::client("reading the defaults of all brokers", &it)));
-    let missing = missing.unwrap_or_default();
+    let mut missing = missing.unwrap_or_default();
+    // Kafka and older versions store values that would have no effect here.
+    missing.retain(|key, value| {
+        let refusal = metadata::configs::runtime::refusal(key, value);
+        refusal
+            .inspect(|why| tell!("left out: {}", printable(why)))
+            .is_none()
+    });
     if missing.is_empty() || others.is_empty() {
         return missing;
     }
