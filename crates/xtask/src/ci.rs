@@ -1,10 +1,10 @@
-//! Runs all checks of CI, the fast ones first. Changes no files.
+//! Runs all checks of CI, beginning with `cargo test`. Changes no files.
 
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::time::Instant;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::{bench, cargo, codegen, command, layers, licences, simulator, tidy};
 
@@ -12,7 +12,7 @@ use crate::{bench, cargo, codegen, command, layers, licences, simulator, tidy};
 pub(crate) enum Extent {
     /// All checks.
     Full,
-    /// Only checks that need a single build of the workspace.
+    /// Only `cargo test`, the lints, and the checks of files.
     Quick,
 }
 
@@ -95,7 +95,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("SHR-stopping", "sim/seeds/950223b.toml"),
 ];
 
-/// The program that the README installs.
+/// The program for the tests with other clients.
 const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
 
 /// Cargo reads the compiler flags from the folder in which it runs.
@@ -106,28 +106,27 @@ const GUEST_TESTS: &str = "test --quiet --locked --all-features";
 pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()> {
     let start = Instant::now();
     let mut steps = Steps { from };
+    steps.run("tests", || words(root, "test"))?;
     steps.run("layers", || layers::run(root))?;
     steps.run("licences", || licences::run(root))?;
     steps.run("tidy", || tidy::run(root))?;
     steps.run("codegen", || codegen::run(root, true))?;
     steps.run("format", || words(root, "fmt --all --check"))?;
-    // Tests often wait, and a core is idle then.
+    steps.run("script lints", || command(root, "bash", &[".ci/lint/run"]))?;
+    // A build often has work for only one core.
     let mut early = (extent == Extent::Full)
         .then(|| InIdleTime::start(root, RELEASE_BUILD))
         .flatten();
     steps.run("lints", || {
+        let targets = "--all-targets --test conformance";
         words(
             root,
-            &format!("clippy --quiet --workspace {FEATURES} --all-targets -- -D warnings"),
+            &format!("clippy --quiet --workspace {FEATURES} {targets} -- -D warnings"),
         )
     })?;
     steps.run("fuzz targets", || fuzz_targets(root))?;
-    steps.run("tests", || {
-        words(root, &format!("{} -- --skip {ALONE}", tests()))?;
-        words(root, "test --quiet -p ottla-tests --lib")
-    })?;
     if extent == Extent::Full {
-        steps.run("mutants", || mutants(root))?;
+        steps.run("mutants", || tests_with_features(root))?;
         steps.run("release build", || {
             InIdleTime::wait(&mut early)?;
             words(root, RELEASE_BUILD)
@@ -150,6 +149,17 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         bail!("there is no step `{name}`: give a name that CI prints after `==`");
     }
     eprintln!("== all: {:.0} s", start.elapsed().as_secs_f64());
+    Ok(())
+}
+
+/// Runs all tests with new cases for the property tests.
+pub(crate) fn properties(root: &Path) -> Result<()> {
+    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+    eprintln!("To repeat this run: PROPTEST_RNG_SEED={seed} cargo test");
+    let mut test = crate::as_from_a_shell(env!("CARGO"));
+    test.args(["test", "--no-fail-fast"]).current_dir(root);
+    let status = test.env("PROPTEST_RNG_SEED", seed.to_string()).status()?;
+    ensure!(status.success(), "tests fail with PROPTEST_RNG_SEED={seed}");
     Ok(())
 }
 
@@ -180,22 +190,20 @@ fn simulations(root: &Path, steps: &mut Steps, early_guest: &mut Option<InIdleTi
     })
 }
 
-/// The command for all tests but those of the built program. It includes the planted bugs, which are
-/// off until a test activates one. So the workspace is built only once.
-fn tests() -> String {
+/// Runs the tests that need a feature: those that find planted bugs, and those of traces.
+fn tests_with_features(root: &Path) -> Result<()> {
+    hunters_are_known(root)?;
     let planted = HUNTERS.iter().chain(&["ottla-broker"]);
     let planted: String = planted.map(|name| format!(",{name}/mutants")).collect();
-    format!(
-        "test --quiet --no-fail-fast --workspace --exclude ottla-tests \
-         {FEATURES},ottla-sim/planted-tests{planted}"
+    let test = format!(
+        "test --quiet --no-fail-fast --workspace {FEATURES},ottla-sim/planted-tests{planted}"
+    );
+    words(root, &format!("{test} --test mutants --test traces"))?;
+    words(root, &format!("{test} --test hostile {ALONE}"))?;
+    words(
+        root,
+        &format!("test --quiet -p ottla-client --features mutants --lib {ALONE}"),
     )
-}
-
-/// Checks that the tests of each crate find the planted bugs.
-fn mutants(root: &Path) -> Result<()> {
-    hunters_are_known(root)?;
-    let targets = "--lib --test hostile --test mutants";
-    words(root, &format!("{} {targets} {ALONE}", tests()))
 }
 
 /// The list must contain every crate with a `tests/mutants.rs`.

@@ -27,9 +27,10 @@ use anyhow::{Context as _, Result, bail};
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  ci                    everything that CI checks, quick things first; writes nothing
-  ci quick              the same up to the tests: no mutants, simulator, release build, foreign clients
+  ci                    everything that CI checks, beginning with `cargo test`; writes nothing
+  ci quick              the same up to the lints: no mutants, simulator, release build, foreign clients
   ci from STEP          go on after a failure, from the step of this name
+  properties            `cargo test`, with new cases for the property tests
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
   bench [--save]        count the instructions of the micro-benchmarks; --save makes them the baseline
   dist [--arch amd64|arm64 | --binary FILE | --plain] [--out DIR]
@@ -62,6 +63,7 @@ fn run(args: &[&str]) -> Result<()> {
         ["ci"] => ci::run(&root, ci::Extent::Full, None),
         ["ci", "from", step] => ci::run(&root, ci::Extent::Full, Some(step)),
         ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
+        ["properties"] => ci::properties(&root),
         ["hunt", ..] => simulator::run(&root, args),
         ["bench"] => bench::run(&root, false),
         ["bench", "--save"] => bench::run(&root, true),

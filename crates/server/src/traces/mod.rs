@@ -4,7 +4,14 @@
 
 #[cfg(not(feature = "otlp"))]
 mod absent;
-#[cfg(feature = "otlp")]
+#[cfg(any(feature = "otlp", test))]
+#[cfg_attr(
+    not(feature = "otlp"),
+    allow(
+        unused,
+        reason = "`cargo test` runs its unit tests without the feature"
+    )
+)]
 mod otlp;
 
 #[cfg(not(feature = "otlp"))]
