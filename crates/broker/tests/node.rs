@@ -107,7 +107,7 @@ fn a_full_disk_refuses_records_and_lets_them_be_deleted() {
         .await;
         assert!(produce(&world, &address, "t", Acks::All, 5).await > 0);
         assert_eq!(produce(&world, &address, "u", Acks::All, 5).await, 5);
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     std::fs::remove_dir_all(dir).unwrap();
 }
@@ -119,7 +119,7 @@ fn a_log_that_no_topic_owns_is_set_aside_and_never_met() {
         let (node, address) = start(&world, &dir).await;
         create(&world, &address, NewTopic::new("kept")).await;
         assert_eq!(produce(&world, &address, "kept", Acks::All, 3).await, 3);
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     // Like after a crash between the deletion of a topic and of its files.
     let orphan = dir.join("gone-0");
@@ -150,11 +150,11 @@ fn a_log_that_no_topic_owns_is_set_aside_and_never_met() {
         // A new topic with the same name must be empty.
         create(&world, &address, NewTopic::new("gone")).await;
         assert_eq!(produce(&world, &address, "gone", Acks::All, 1).await, 1);
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     live(&dir, |world, _, dir| async move {
         let (node, _) = start(&world, &dir).await;
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     assert!(stray.is_dir() && orphan.is_dir() && dir.join("kept-0").is_dir());
     std::fs::remove_dir_all(dir).unwrap();
@@ -192,7 +192,22 @@ fn records_that_nobody_waits_for_are_synced_when_the_topic_says_so() {
             .sleep_until(world.clock().mono().after_ms(500))
             .await;
         assert!(!synced(never, 1));
-        node.stop(10_000).await;
+        node.stop(120_000).await;
+    });
+    std::fs::remove_dir_all(dir).unwrap();
+}
+
+#[test]
+fn a_stopped_node_can_be_started_again_at_once() {
+    let dir = fresh_dir("again");
+    live(&dir, |world, _, dir| async move {
+        for round in 0..3 {
+            let (node, address) = start(&world, &dir).await;
+            let topics = Admin::new(&world, options(&address)).list_topics().await;
+            assert_eq!(topics.unwrap().len(), round);
+            create(&world, &address, NewTopic::new(format!("t{round}"))).await;
+            node.stop(120_000).await;
+        }
     });
     std::fs::remove_dir_all(dir).unwrap();
 }
@@ -229,7 +244,7 @@ fn whatever_is_allowed_is_written() {
         let mut admin = Admin::new(&world, options(&address));
         let created = admin.create_topics(&topics, false).await.unwrap();
         assert!(created.iter().all(|(_, made)| made.is_ok()), "{created:?}");
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     live(&dir, |world, _, dir| async move {
         let (node, address) = start_with_segments(&world, &dir, u32::MAX).await;
@@ -243,7 +258,7 @@ fn whatever_is_allowed_is_written() {
         assert_eq!(sizes, [LARGE]);
         let topics = Admin::new(&world, options(&address)).list_topics().await;
         assert_eq!(topics.unwrap().len(), 61);
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     std::fs::remove_dir_all(dir).unwrap();
 }
@@ -284,7 +299,7 @@ fn readers_of_what_is_committed_are_told_what_was_aborted() {
     live(&dir, |world, _, dir| async move {
         let (node, address) = start(&world, &dir).await;
         create(&world, &address, NewTopic::new("t-aborts")).await;
-        node.stop(10_000).await;
+        node.stop(120_000).await;
     });
     let log = dir.join("t-aborts-0");
     let fixture = "../storage/tests/kafka-segments/t-aborts-0";
@@ -356,7 +371,7 @@ fn readers_of_what_is_committed_are_told_what_was_aborted() {
                     .as_ref()
                     .is_none_or(|records| records.is_empty())
             );
-            node.stop(10_000).await;
+            node.stop(120_000).await;
         });
     }
     std::fs::remove_dir_all(dir).unwrap();

@@ -89,12 +89,13 @@ impl Runtime {
         output.expect("the future has ended")
     }
 
-    /// Drops all tasks at their next suspension point, and waits up to `grace` for work that cannot be dropped. Files are
+    /// Drops all tasks at their next suspension point, and waits up to `grace` for work that cannot be dropped. Then releases
+    /// the locks of directories, and waits as long for changes that are under way. Files are
     /// not synced: the program shuts the node down before.
     pub fn shutdown(self, grace: Duration) {
         let Runtime { tokio, env } = self;
         tokio.shutdown_timeout(grace);
-        drop(env);
+        env::Env::disk(&env).unlock_all(grace);
     }
 }
 

@@ -211,11 +211,21 @@ pub trait Disk: Clone + Send + Sync + 'static {
     }
 
     /// Locks a directory with the file `.lock`, so that two processes never use the same data. The
-    /// lock is held until the process ends or all clones of this [`Disk`] are dropped.
+    /// lock is held until [`Disk::unlock_dir`], or until the process ends or all clones of this
+    /// [`Disk`] are dropped.
     ///
     /// # Errors
     /// `WouldBlock` if another process has the lock.
     fn lock_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static;
+
+    /// Releases the lock that this disk holds on a directory, if it holds one. Changes in that
+    /// directory that were asked for earlier have ended by then, or fail. So do later changes of
+    /// files that are still open.
+    ///
+    /// The default keeps the lock. That suits a disk that lives only as long as one run of a node.
+    fn unlock_dir(&self, _path: &Path) -> impl Future<Output = ()> + Send + 'static {
+        std::future::ready(())
+    }
 
     /// Joins a directory and a name.
     #[must_use]

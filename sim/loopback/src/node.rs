@@ -107,19 +107,13 @@ async fn serve(
     if let Err(error) = relay.start(env).await {
         return drop(ready.send(Err(error)));
     }
-    let mut tries = 0;
-    let node = loop {
-        // A node hands out its monitor when it listens.
-        let tell = |_| {
-            let _ = listens.send(());
-        };
-        match broker::Node::start_monitored(env.clone(), config.clone(), tell).await {
-            // The threads of a crashed node's disk may still hold the lock of its directory.
-            Err(broker::StartError::Storage(_)) if tries < 100 => tries += 1,
-            Err(error) => return drop(ready.send(Err(io::Error::other(error.to_string())))),
-            Ok(node) => break node,
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+    // A node hands out its monitor when it listens.
+    let tell = |_| {
+        let _ = listens.send(());
+    };
+    let node = match broker::Node::start_monitored(env.clone(), config.clone(), tell).await {
+        Ok(node) => node,
+        Err(error) => return drop(ready.send(Err(io::Error::other(error.to_string())))),
     };
     drop(ready.send(Ok(())));
     panic!("node {} failed: {}", config.node_id.0, node.failed().await);

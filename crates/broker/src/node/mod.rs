@@ -10,7 +10,7 @@ mod tasks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use env::{Clock, Env, Spawner, Task, race};
+use env::{Clock, Disk, Env, Spawner, Task, race};
 use rand_core::Rng;
 use types::{ClusterId, Uuid};
 
@@ -82,7 +82,9 @@ impl<E: Env> Node<E> {
     }
 
     /// Stops the node. Everything that was accepted is made durable, and the next start does not
-    /// need a recovery. Stops waiting after `patience_ms`.
+    /// need a recovery. The ports and the log directories are free for another node when this
+    /// returns. After `patience_ms` it stops waiting, and the directories stay locked until the
+    /// environment ends.
     pub async fn stop(self, patience_ms: i64) {
         let Context {
             env,
@@ -133,6 +135,12 @@ impl<E: Env> Node<E> {
             .await;
         }
         race(self.quorum.ended(), clock.sleep_until(deadline)).await;
+        // After the deadline, tasks that write may still run. Their directories stay locked.
+        if clock.mono() < deadline {
+            for dir in config.more_log_dirs.iter().chain([&config.log_dir]) {
+                race(env.disk().unlock_dir(dir), clock.sleep_until(deadline)).await;
+            }
+        }
     }
 }
 

@@ -159,6 +159,10 @@ impl Disk for SmallDisk {
     fn lock_dir(&self, path: &Path) -> impl Future<Output = Done<()>> + Send + 'static {
         self.disk.lock_dir(path)
     }
+
+    fn unlock_dir(&self, path: &Path) -> impl Future<Output = ()> + Send + 'static {
+        self.disk.unlock_dir(path)
+    }
 }
 
 impl File for SmallFile {

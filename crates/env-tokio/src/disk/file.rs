@@ -14,6 +14,7 @@ use rustix::io::Errno;
 use super::Shared;
 use super::buffers::Block;
 use super::huge_writes::WHOLE_BYTES_MAX;
+use super::locks::Tenure;
 use super::reads::LARGE_READ_BYTES;
 use super::sync::{self, Volume, Waiters};
 use crate::pool::Pool;
@@ -40,6 +41,7 @@ pub(super) struct OpenFile {
     volume: Arc<Volume>,
     direct: bool,
     writable: bool,
+    tenure: Tenure,
     /// Set after a failed sync, and never cleared.
     dead: AtomicBool,
     /// Cleared if the file system cannot read from the page cache alone.
@@ -58,6 +60,7 @@ impl OpenFile {
         volume: Arc<Volume>,
         direct: bool,
         writable: bool,
+        tenure: Tenure,
         pool: Pool,
         shared: Arc<Shared>,
     ) -> OpenFile {
@@ -67,6 +70,7 @@ impl OpenFile {
             volume,
             direct,
             writable,
+            tenure,
             dead: AtomicBool::new(false),
             nowait: AtomicBool::new(true),
             misses: AtomicU32::new(UNREAD),
@@ -200,6 +204,7 @@ impl OpenFile {
     }
 
     fn write_blocking(&self, mut offset: u64, buffers: &[Bytes]) -> io::Result<()> {
+        let _held = self.tenure.hold()?;
         for chunk in buffers.chunks(VECTOR_MAX) {
             let mut slices: Vec<IoSlice<'_>> = chunk.iter().map(|b| IoSlice::new(b)).collect();
             let mut left = &mut slices[..];
@@ -410,6 +415,7 @@ impl File for TokioFile {
         let file = Arc::clone(&self.file);
         self.file.volume.writers.run(move || {
             file.may_change()?;
+            let _held = file.tenure.hold()?;
             if len == 0 {
                 return Ok(());
             }
@@ -427,6 +433,7 @@ impl File for TokioFile {
     fn set_len(&self, len: u64) -> impl Future<Output = io::Result<()>> + Send + 'static {
         self.run(move |file| {
             file.may_change()?;
+            let _held = file.tenure.hold()?;
             loop {
                 return match rustix::fs::ftruncate(file.fd(), len) {
                     Err(Errno::INTR) => continue,

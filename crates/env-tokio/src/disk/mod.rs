@@ -6,12 +6,13 @@
 //!
 //! [`file`] reads and writes, [`sync`] syncs (with group commit), [`reads`] has the threads for
 //! reads, and [`huge_writes`] paces writes. [`buffers`] and [`huge_pages`] provide the buffers, and
-//! [`reclaim`] frees deleted files.
+//! [`reclaim`] frees deleted files. [`locks`] gives each directory one owner.
 
 mod buffers;
 mod file;
 mod huge_pages;
 mod huge_writes;
+mod locks;
 mod reads;
 mod reclaim;
 mod sync;
@@ -20,7 +21,7 @@ mod sync_queue;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,19 +29,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use env::{Disk, DiskBuffer, DiskEntry, EntryKind, OpenMode, OpenOptions};
-use rustix::fs::{FlockOperation, Mode, OFlags};
+use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
 pub use self::file::TokioFile;
 
 use self::buffers::Buffers;
 use self::file::OpenFile;
+use self::locks::{Locks, Tenure};
 use self::reclaim::Reclaimer;
 use self::sync::Volume;
 use crate::os::{self, FileCalls};
 use crate::pool::Pool;
-
-const LOCK_FILE: &str = ".lock";
 
 /// How often to free unused memory.
 pub(crate) const RELEASE: Duration = Duration::from_secs(5);
@@ -109,7 +109,7 @@ struct Shared {
     reclaimer: Reclaimer,
     /// By device number.
     volumes: Mutex<BTreeMap<u64, Arc<Volume>>>,
-    locks: Mutex<Vec<OwnedFd>>,
+    locks: Locks,
     /// Open files, including those that are being closed.
     open_files: Arc<AtomicUsize>,
 }
@@ -144,7 +144,7 @@ impl TokioDisk {
                 )),
                 reclaimer: Reclaimer::new(calls),
                 volumes: Mutex::default(),
-                locks: Mutex::default(),
+                locks: Locks::default(),
                 open_files: Arc::default(),
                 options,
                 calls,
@@ -172,7 +172,25 @@ impl TokioDisk {
     ) -> impl Future<Output = io::Result<T>> + Send + 'static {
         let shared = Arc::clone(&self.shared);
         let (pool, path) = (self.shared.pool_of(path), path.to_owned());
-        pool.run(move || work(&shared, &path))
+        let tenure = shared.locks.tenure_of(&path);
+        pool.run(move || {
+            let _held = tenure.hold()?;
+            work(&shared, &path)
+        })
+    }
+
+    /// Releases all locks, and waits up to `grace` for the changes that run under them.
+    pub(crate) fn unlock_all(&self, grace: Duration) {
+        let (pending, all_released) = std::sync::mpsc::channel::<()>();
+        for lock in self.shared.locks.take(|_| true) {
+            let (pool, pending) = (self.shared.pool_of(&lock.dir), pending.clone());
+            pool.push(Box::new(move || {
+                lock.release();
+                drop(pending);
+            }));
+        }
+        drop(pending);
+        let _ = all_released.recv_timeout(grace);
     }
 }
 
@@ -202,7 +220,12 @@ impl Shared {
         }
     }
 
-    fn open(shared: &Arc<Shared>, path: &Path, options: OpenOptions) -> io::Result<TokioFile> {
+    fn open(
+        shared: &Arc<Shared>,
+        path: &Path,
+        options: OpenOptions,
+        tenure: Tenure,
+    ) -> io::Result<TokioFile> {
         let mut flags = OFlags::CLOEXEC | OFlags::NOCTTY;
         flags |= if options.write {
             OFlags::RDWR
@@ -244,6 +267,7 @@ impl Shared {
             volume,
             direct,
             options.write,
+            tenure,
             shared.pool_of(path).clone(),
             Arc::clone(shared),
         )))
@@ -257,20 +281,6 @@ impl Shared {
         let volume = Volume::open(directory_of(path), &self.options, self.calls)?;
         volumes.insert(device, Arc::clone(&volume));
         Ok(volume)
-    }
-
-    fn lock_dir(&self, dir: &Path) -> io::Result<()> {
-        let fd = rustix::fs::open(
-            dir.join(LOCK_FILE),
-            OFlags::CLOEXEC | OFlags::CREATE | OFlags::RDWR,
-            Mode::from_raw_mode(0o640),
-        )?;
-        rustix::fs::flock(&fd, FlockOperation::NonBlockingLockExclusive)?;
-        self.locks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(fd);
-        Ok(())
     }
 }
 
@@ -290,8 +300,9 @@ impl Disk for TokioDisk {
         path: &Path,
         options: OpenOptions,
     ) -> impl Future<Output = io::Result<TokioFile>> + Send + 'static {
+        let tenure = self.shared.locks.tenure_of(path);
         self.run(path, move |shared, path| {
-            Shared::open(shared, path, options)
+            Shared::open(shared, path, options, tenure)
         })
     }
 
@@ -387,7 +398,18 @@ impl Disk for TokioDisk {
     }
 
     fn lock_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.run(path, |shared, path| shared.lock_dir(path))
+        self.run(path, |shared, path| shared.locks.acquire(path))
+    }
+
+    fn unlock_dir(&self, path: &Path) -> impl Future<Output = ()> + Send + 'static {
+        let (released, done) = tokio::sync::oneshot::channel::<()>();
+        let locks = self.shared.locks.take(|dir| dir == path);
+        // The release does not depend on the future, which a caller with a deadline drops.
+        self.shared.pool_of(path).push(Box::new(move || {
+            locks.iter().for_each(|lock| lock.release());
+            drop(released);
+        }));
+        async { drop(done.await) }
     }
 }
 

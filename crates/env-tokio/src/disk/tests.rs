@@ -289,6 +289,7 @@ fn unsyncable(disk: &TokioDisk, dir: &Path) -> (TokioFile, Arc<Volume>) {
         Arc::clone(&volume),
         false,
         true,
+        Tenure::default(),
         disk.shared.pools.general.clone(),
         Arc::clone(&disk.shared),
     );
@@ -410,6 +411,24 @@ async fn a_directory_has_one_owner_until_it_is_gone() {
     assert_eq!(refused.kind(), ErrorKind::WouldBlock);
     drop(first);
     second.lock_dir(&scratch.0).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_former_owner_of_a_directory_cannot_change_its_files() {
+    let scratch = Scratch::new("unlock");
+    let first = TokioDisk::new(DiskOptions::default());
+    let second = TokioDisk::new(DiskOptions::default());
+    first.lock_dir(&scratch.0).await.unwrap();
+    let (file, content) = scratch.file_of(&first, 100).await;
+    let path = scratch.0.join("file");
+    let late_removal = first.remove_file(&path);
+
+    first.unlock_dir(&scratch.0).await;
+    second.lock_dir(&scratch.0).await.unwrap();
+    late_removal.await.unwrap_err();
+    file.write_at(0, vec![Bytes::from("x")]).await.unwrap_err();
+    file.set_len(0).await.unwrap_err();
+    assert_eq!(std::fs::read(path).unwrap(), content);
 }
 
 #[tokio::test]
