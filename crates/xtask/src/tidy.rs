@@ -90,7 +90,7 @@ impl Tree {
 fn rust(file: &str, text: &str, problems: &mut Vec<String>) {
     let generated = file.contains("/generated/");
     // These files are included in the examples of a crate's documentation.
-    let is_excerpt = file.starts_with("crates/client/examples/invoicer/");
+    let is_excerpt = file.contains("/invoicer/");
     if !text.starts_with("//!") && !generated && !is_excerpt && !file.ends_with("build.rs") {
         let first = text.lines().next().unwrap_or_default();
         problems.push(format!(

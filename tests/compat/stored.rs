@@ -1,0 +1,206 @@
+//! Data that a released commit wrote opens with all of its content.
+
+use std::fs::{self, File};
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::common::{Node, TempDir, run};
+use crate::recording;
+
+/// A restarted cluster needs time to elect leaders, load coordinators and end old transactions.
+const PATIENCE: Duration = Duration::from_secs(240);
+
+/// What the released program printed for a command.
+#[derive(Deserialize)]
+struct Expected {
+    command: String,
+    rows: Vec<Value>,
+}
+
+#[test]
+fn format_1_after_a_clean_stop() {
+    opens_whole("4598a25/one-stopped");
+}
+
+#[test]
+fn format_1_after_a_kill() {
+    opens_whole("4598a25/one-killed");
+}
+
+#[test]
+fn format_2_after_a_clean_stop() {
+    opens_whole("d1c4e19b/one-stopped");
+}
+
+#[test]
+fn format_2_after_a_kill() {
+    opens_whole("d1c4e19b/one-killed");
+}
+
+#[test]
+fn a_cluster_of_format_2_after_a_clean_stop() {
+    opens_whole("d1c4e19b/three-stopped");
+}
+
+#[test]
+fn a_cluster_of_format_2_after_a_kill() {
+    opens_whole("d1c4e19b/three-killed");
+}
+
+#[test]
+fn a_backup_of_format_2_is_restored() {
+    let (dir, expected) = unpack("d1c4e19b/backup");
+    let backup = dir.join("backup").display().to_string();
+    let node = start(dir);
+    run(&["backup", "verify", &backup]).expect(0);
+    node.ask(&["backup", "restore", &backup]).expect(0);
+    expected.iter().for_each(|it| await_rows(&node, it));
+}
+
+#[cfg(feature = "simulator")]
+#[test]
+fn a_scenario_file_runs() {
+    let (dir, scenario) = (TempDir::new(), recording("data/d1c4e19b/scenario.toml"));
+    let args = ["sim", "replay", scenario.to_str().unwrap()];
+    let ran = crate::common::run_with(&args, b"", |command| {
+        command.current_dir(dir.path());
+    });
+    ran.expect(0);
+}
+
+/// The data also takes new records, and survives a further restart.
+fn opens_whole(name: &str) {
+    let (dir, expected) = unpack(name);
+    let node = start(dir);
+    expected.iter().for_each(|it| await_rows(&node, it));
+    if expected
+        .iter()
+        .any(|it| it.command.starts_with("group share"))
+    {
+        // The workers have released two tasks, and accepted the four around them.
+        let take = ["consume", "tasks", "--share-group", "workers", "-n", "2"];
+        assert_eq!(node.ask(&take).expect(0), "task 2\ntask 4\n");
+    }
+    let produce = ["produce", "orders", "-p", "1"];
+    node.ask_with(&produce, b"new\n").expect(0);
+    let (code, dir) = node.stop();
+    assert_eq!(code, 0);
+
+    let node = start(dir);
+    let is_written_to = |it: &Expected| it.command.starts_with("consume orders -p 1");
+    for mut expected in expected
+        .into_iter()
+        .filter(|it| it.command.starts_with("consume"))
+    {
+        if is_written_to(&expected) {
+            let offset = expected.rows.last().unwrap()["offset"].as_i64().unwrap() + 1;
+            let row = serde_json::json!({"offset": offset, "value": "new"});
+            expected.rows.push(row);
+        }
+        await_rows(&node, &expected);
+    }
+}
+
+/// Puts the directories of the nodes where `Node` expects them.
+fn unpack(name: &str) -> (TempDir, Vec<Expected>) {
+    let dir = TempDir::new();
+    let file = File::open(recording(&format!("data/{name}.tar.gz"))).unwrap();
+    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
+    archive.unpack(dir.path()).unwrap();
+    if dir.join("node-3").exists() {
+        fs::create_dir(dir.join("data")).unwrap();
+        for node in ["node-1", "node-2", "node-3"] {
+            fs::rename(dir.join(node), dir.join("data").join(node)).unwrap();
+        }
+    } else if dir.join("node-1").exists() {
+        fs::rename(dir.join("node-1"), dir.join("data")).unwrap();
+    }
+    let expected: Vec<Expected> =
+        serde_json::from_slice(&fs::read(dir.join("expected.json")).unwrap()).unwrap();
+    assert!(expected.len() >= 5, "{name} has lost expectations");
+    (dir, expected)
+}
+
+fn start(dir: TempDir) -> Node {
+    let (config, is_cluster) = (
+        dir.join("server.properties"),
+        dir.join("data/node-3").exists(),
+    );
+    Node::start_in(dir, |command| {
+        command.arg("--config").arg(config);
+        command.args(is_cluster.then_some("--nodes=3"));
+    })
+}
+
+fn await_rows(node: &Node, expected: &Expected) {
+    let args: Vec<&str> = expected
+        .command
+        .split(' ')
+        .chain(["--output", "jsonl"])
+        .collect();
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let ran = node.ask(&args);
+        let rows = ran
+            .stdout
+            .lines()
+            .map(|row| serde_json::from_str::<Value>(row).unwrap());
+        let found = difference(&Value::from(&expected.rows[..]), &rows.collect());
+        if ran.code == 0 && found.is_none() {
+            return;
+        }
+        assert!(
+            Instant::now() < deadline,
+            "`ottla {}` ends with {}, and differs at {found:?}: {}",
+            expected.command,
+            ran.code,
+            ran.stderr
+        );
+        std::thread::sleep(Duration::from_millis(300));
+    }
+}
+
+/// The first place where `actual` lacks something of `expected`. Objects may have gained fields.
+fn difference(expected: &Value, actual: &Value) -> Option<String> {
+    match (expected, actual) {
+        (Value::Object(expected), Value::Object(actual)) => {
+            expected
+                .iter()
+                .find_map(|(key, expected)| match actual.get(key) {
+                    Some(actual) => Some(format!(".{key}{}", difference(expected, actual)?)),
+                    None => Some(format!(".{key}: it is missing")),
+                })
+        }
+        (Value::Array(expected), Value::Array(actual)) if expected.len() != actual.len() => {
+            Some(format!(": {} items, not {}", actual.len(), expected.len()))
+        }
+        (Value::Array(expected), Value::Array(actual)) => {
+            let mut pairs = expected.iter().zip(actual).enumerate();
+            pairs.find_map(|(at, (a, b))| Some(format!("[{at}]{}", difference(a, b)?)))
+        }
+        _ => (expected != actual).then(|| {
+            format!(
+                ": {:.200}, not {:.200}",
+                actual.to_string(),
+                expected.to_string()
+            )
+        }),
+    }
+}
+
+#[test]
+fn only_new_fields_are_no_difference() {
+    let found = |actual: &str| {
+        let expected = serde_json::json!([{"a": [1], "b": null}]);
+        difference(&expected, &serde_json::from_str(actual).unwrap())
+    };
+    assert_eq!(found(r#"[{"a": [1], "b": null, "c": 2}]"#), None);
+    assert_eq!(
+        found(r#"[{"a": [2], "b": null}]"#).unwrap(),
+        "[0].a[0]: 2, not 1"
+    );
+    assert_eq!(found(r#"[{"a": [1]}]"#).unwrap(), "[0].b: it is missing");
+    assert_eq!(found("[]").unwrap(), ": 0 items, not 1");
+}
