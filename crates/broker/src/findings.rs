@@ -96,7 +96,7 @@ pub(crate) fn describe<'a, E: Env>(
         (OVERRULED_SETTINGS, |it| {
             let conflicts = file::conflicts(it).into_iter();
             let rows = conflicts.map(|Conflict { what, next, .. }| OverruledSetting { what, next });
-            json!(Vec::from_iter(rows)).to_string()
+            serde_json::to_string(&Vec::from_iter(rows)).expect("the rows have only texts")
         }),
         (THROTTLED_CLIENTS, |it| {
             let now = it.env.clock().mono();
