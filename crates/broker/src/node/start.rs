@@ -4,6 +4,7 @@
 //! Then it registers. The shards open their logs when the image contains this registration. Clients
 //! are served from when the controller has unfenced the broker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -455,18 +456,55 @@ async fn listen<E: Env>(
     env: &E,
     configs: &[ListenerConfig],
 ) -> Result<(Vec<<E::Network as Network>::Listener>, Vec<u16>), StartError> {
-    let mut listeners = Vec::with_capacity(configs.len());
-    for config in configs {
-        let (host, port) = (&config.host, config.port);
+    // `0.0.0.0` comes last, because it takes its port for IPv6, too, unless another listener has that.
+    let mut order = Vec::from_iter(0..configs.len());
+    order.sort_by_key(|at| configs[*at].host == "0.0.0.0");
+    let mut opened = BTreeMap::new();
+    for at in order {
+        let (host, port) = (&configs[at].host, configs[at].port);
         let listener = env.network().listen(host, port).await;
-        listeners.push(listener.map_err(|source| StartError::Listen {
+        let listener = listener.map_err(|source| StartError::Listen {
             host: host.clone(),
             port,
             source,
-        })?);
+        })?;
+        opened.insert(at, listener);
     }
+    let listeners = Vec::from_iter(opened.into_values());
     let ports = (listeners.iter())
         .map(|listener| listener.local_addr().port())
         .collect();
     Ok((listeners, ports))
+}
+
+#[cfg(test)]
+mod tests {
+    use env_tokio::{Runtime, RuntimeOptions};
+
+    use super::*;
+
+    #[test]
+    fn an_ipv4_and_an_ipv6_listener_can_share_a_port() {
+        let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
+        let env = runtime.env().clone();
+        runtime.block_on(async move {
+            // The machine may have no IPv6.
+            if env.network().listen("::1", 0).await.is_err() {
+                return;
+            }
+            let free = env.network().listen("::", 0).await.unwrap();
+            let port = free.local_addr().port();
+            drop(free);
+            let configs = ["0.0.0.0", "::1"].map(|host| ListenerConfig {
+                name: host.to_owned(),
+                host: host.to_owned(),
+                port,
+                advertised: None,
+            });
+            let (listeners, ports) = listen(&env, &configs).await.unwrap();
+            assert_eq!(ports, [port, port]);
+            assert!(listeners[0].local_addr().is_ipv4());
+            assert!(listeners[1].local_addr().is_ipv6());
+        });
+    }
 }
