@@ -560,3 +560,9 @@ async fn a_read_in_steps_gets_all_bytes() {
         assert!(block.freeze(filled) == content[..len.min(content.len())]);
     }
 }
+
+#[test]
+fn a_disk_can_be_used_inside_catch_unwind() {
+    let disk = TokioDisk::new(DiskOptions::default());
+    assert_eq!(std::panic::catch_unwind(|| disk.open_files()).unwrap(), 0);
+}

@@ -12,6 +12,7 @@ use std::fmt::Debug;
 use std::fs::File;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
+use std::panic::RefUnwindSafe;
 use std::path::Path;
 
 use env::Allocation;
@@ -31,7 +32,7 @@ pub use native::{
 
 /// The calls for files. An error of `NOSYS` means that the system has no such call, and that the
 /// caller must do without it.
-pub(crate) trait FileCalls: Debug + Sync {
+pub(crate) trait FileCalls: Debug + RefUnwindSafe + Sync {
     /// Opens a file whose reads and writes bypass the page cache.
     fn open_direct(&self, path: &Path, flags: OFlags, mode: Mode) -> Result<OwnedFd, Errno>;
 
