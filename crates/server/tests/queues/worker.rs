@@ -130,6 +130,8 @@ fn two_workers_share_the_partitions_of_three_leaders() {
     let mut first = start_worker(&nodes);
     let _watchdog = watchdog(&first);
     let second = ask(&nodes, &format!("{WORK} --until-end")).expect(0);
+    // A worker that has joined handles signals.
+    until(|| describe(&nodes)["members"][0].is_object());
     until(|| describe(&nodes)["lag"] == 0);
     interrupt(&first);
     let printed = BufReader::new(first.stdout.take().unwrap()).lines();
