@@ -251,10 +251,10 @@ pub fn a_client_sends_many_costly_requests_at_once() {
     });
 }
 
-/// A batch of some kilobytes, with 40 MiB of records.
+/// A batch of some kilobytes, with 60 MiB of records.
 fn dense_batch() -> ProduceRequest {
     let mut builder = BatchBuilder::new(Codec::Zstd);
-    for _ in 0..40 {
+    for _ in 0..60 {
         builder.append(TimestampMs(1_000), None, Some(&vec![0; 1 << 20]), &[]);
     }
     let mut request = produce(&Str::from("orders"), 0);
@@ -262,8 +262,8 @@ fn dense_batch() -> ProduceRequest {
     request
 }
 
-/// With this setting, the node reserves 40 MiB to compress [`dense_batch`] again. That takes time here.
-const LARGE_BATCHES: (&str, &str) = ("message.max.bytes", "50000000");
+/// With this setting, the node reserves 60 MiB to compress [`dense_batch`] again. That takes time here.
+const LARGE_BATCHES: (&str, &str) = ("message.max.bytes", "70000000");
 
 /// Returns the offset and the append time.
 async fn append(env: SimEnv, request: ProduceRequest) -> (i64, i64) {
