@@ -21,6 +21,8 @@ def chart(site):
     spec = objects["StatefulSet/ottla"]["spec"]
     assert objects[f"Service/{spec['serviceName']}"]["spec"]["publishNotReadyAddresses"]
     check_names_for_strimzis_boards(objects)
+    # During an update, pods with an older image read this file, too.
+    assert "ottla.shutdown.wait.ms" not in objects["ConfigMap/ottla"]["data"]["server.properties"]
     pods = [Pod(site, objects, index) for index in range(spec["replicas"])]
     with contextlib.ExitStack() as running:
         # Kubernetes must not kill a node that waits for the others.

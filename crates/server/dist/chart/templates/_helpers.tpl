@@ -29,6 +29,9 @@ env:
     value: CLIENTS://$(POD).{{ include "ottla.domain" . }}:9092,NODES://$(POD).{{ include "ottla.domain" . }}:9093
   - name: OTTLA_SASL_JAAS_CONFIG
     value: org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="$(NODE_PASSWORD)";
+  # A pod with an older image reads the same ConfigMap, and does not start with a key that it does not know.
+  - name: OTTLA_OTTLA_SHUTDOWN_WAIT_MS
+    value: {{ include "ottla.shutdownWait" . | mul 1000 | quote }}
   - name: OTTLA_CONFIG
     value: /etc/ottla/config/server.properties
   - name: OTTLA_COMMAND_CONFIG

@@ -20,7 +20,6 @@ data:
     super.users=User:admin;User:node
     ottla.http.listener=0.0.0.0:9404
     ottla.security.strict=true
-    ottla.shutdown.wait.ms={{ include "ottla.shutdownWait" . | mul 1000 }}
     {{- /* Without toJson, Helm prints a large number as 6.048e+08. */}}
     {{- range $key, $value := .Values.settings }}
     {{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) }}
