@@ -32,9 +32,17 @@ pub(super) fn config(
     // Kafka's default is the listener PLAINTEXT, wherever it stands. It replaces no secure one, and not that of the quorum.
     let is_plain =
         |name: &str| protocol_of(settings, name).is_ok_and(|it| !it.has_tls && !it.has_sasl);
-    let default = for_clients().find(|it| it.name == "PLAINTEXT").filter(|_| {
+    // On `localhost`, it replaces none that other machines can reach.
+    let is_local = |it: &ListenerConfig| {
+        is_loopback(it.advertised.as_ref().map_or(&it.host, |(host, _)| host))
+    };
+    let default = for_clients().find(|it| it.name == "PLAINTEXT");
+    let default = default.filter(|it| {
+        let replaces =
+            |first: &ListenerConfig| is_plain(&first.name) && (is_local(first) || !is_local(it));
         settings.get(CONTROLLER_LISTENERS).is_some()
-            && for_clients().take(1).all(|first| is_plain(&first.name))
+            && (separate.is_some() || roles == Roles::Broker)
+            && for_clients().take(1).all(replaces)
     });
     let inter_broker_listener = inter_broker_listener(settings)?
         .or(default.map(|it| it.name.clone()))
@@ -70,7 +78,7 @@ pub(super) fn config(
     let is_reachable = listeners
         .iter()
         .filter(|it| roles == Roles::Controller || it.name != name)
-        .any(|it| !is_loopback(it.advertised.as_ref().map_or(&it.host, |(host, _)| host)));
+        .any(|it| !is_local(it));
     Ok(ClusterConfig {
         is_reachable,
         roles,

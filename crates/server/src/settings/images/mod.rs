@@ -46,7 +46,8 @@ const COMMANDS: [(&str, &str); 4] = [
 pub(super) fn mounted_file(variables: &BTreeMap<String, String>) -> Option<PathBuf> {
     let root = Path::new(variables.get(ROOT)?);
     let mut files = MOUNTED_FILES.iter().map(|file| root.join(file));
-    files.find(|file| file.exists())
+    // A folder that this user cannot open may hold the ACLs and TLS, so reading the file must report that.
+    files.find(|file| file.try_exists().unwrap_or(true))
 }
 
 pub(super) fn translate(

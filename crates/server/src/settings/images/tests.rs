@@ -113,6 +113,28 @@ fn brokers_use_the_listener_plaintext_as_in_kafka() {
 }
 
 #[test]
+fn the_listener_plaintext_replaces_none_that_the_nodes_need() {
+    let common = "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER \
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,NODES:PLAINTEXT";
+    for listeners in [
+        "NODES://a:1,PLAINTEXT://localhost:2,CONTROLLER://a:3",
+        "NODES://a:1,PLAINTEXT://a:2",
+    ] {
+        let words = format!("{common} KAFKA_LISTENERS={listeners}");
+        let settings = Container::with(&[]).settings(&words).unwrap();
+        assert_eq!(config(&settings).inter_broker_listener(), "NODES");
+    }
+}
+
+#[test]
+fn a_mounted_folder_that_cannot_be_opened_is_an_error() {
+    let container = Container::with(&[]);
+    // Unlike missing permissions, a loop of links also stops root.
+    std::os::unix::fs::symlink("mnt", container.0.join("mnt")).unwrap();
+    container.assert_refuses("", "cannot read the configuration file");
+}
+
+#[test]
 fn new_voters_without_a_cluster_id_share_one() {
     let container = Container::with(&[("old/meta.properties", "node.id=1")]);
     let words = "KAFKA_PROCESS_ROLES=controller KAFKA_INITIAL_CONTROLLERS=1@a:1:x,2@[::1]:2:y";
