@@ -56,6 +56,8 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
         "Cannot update these configs dynamically: [listeners]. Ottla sets up its listeners at the start: edit the configuration, and restart one node after the other.",
     ),
     ("broker keys", "listeners", ""),
+    // Ottla reads the password of a store only at the start.
+    ("broker keys", "ssl.keystore.password", ""),
     // The key of the case above.
     ("broker keys", "no.such.key", ""),
     // Kafka's default is a temporary directory.

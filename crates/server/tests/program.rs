@@ -708,7 +708,7 @@ fn settings_without_effect_are_warned_about_once() {
         .args(["serve", "--listen", "127.0.0.1:0", "--data"])
         .arg(dir.join("data"))
         .args(["-X", "metric.reporters=com.example.Reporter"])
-        .args(["-X", "ssl.keymanager.algorithm=SunX509"])
+        .args(["-X", "ssl.trustmanager.algorithm=PKIX"])
         .args(["-X", "num.io.threads=16"])
         .args(["-X", "num.network.threads=3"])
         .env("KAFKA_NUM_IO_THREADS", "4")
@@ -728,7 +728,7 @@ fn settings_without_effect_are_warned_about_once() {
     let warnings: Vec<&str> = told.lines().filter(|line| line.contains("WARN")).collect();
     for text in [
         "metric.reporters=com.example.Reporter has no effect: Ottla loads no Java classes",
-        "ssl.keymanager.algorithm=SunX509 has no effect: Ottla loads no Java",
+        "ssl.trustmanager.algorithm=PKIX has no effect: Ottla loads no Java",
         "num.io.threads=16 has no effect: Ottla runs one shard per core",
     ] {
         let count = warnings.iter().filter(|line| line.contains(text)).count();
