@@ -62,7 +62,7 @@ def stores(site):
     site.run("ottla topic list -b localhost:9092 --command-config nobody", "requires a certificate", 5)
     lint = "ottla config lint --config node-1.properties"
     said = site.run(f"KAFKA_SSL_KEY_PASSWORD=of-the-door {lint}", "ssl.key.password does not open", 2)
-    site.run(f"KAFKA_OPTS=$KAFKA_OPTS.gone {lint}", "jaas.conf.gone of KAFKA_OPTS", 2)
+    site.run(f"KAFKA_OPTS=$KAFKA_OPTS.gone {lint}", "jaas.conf.gone of KAFKA_OPTS", 4)
     assert "of-the-" not in said + site.logs()
 
 

@@ -49,7 +49,10 @@ pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
     }
 });
 
-#[allow(deprecated, reason = "ring has no post-quantum key exchange")]
+#[allow(
+    deprecated,
+    reason = "ring has no post-quantum key exchange; see docs/internals/design-notes.md"
+)]
 pub(crate) fn ring_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }

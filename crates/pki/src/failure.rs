@@ -17,17 +17,13 @@ const AGREE: &str = "compare ssl.enabled.protocols and ssl.cipher.suites on both
 
 /// Tells a refusal from a failure of the network, as [`channel::Handshake`] promises.
 pub(crate) fn handshake_error(error: io::Error) -> io::Error {
-    refusal(error, TRUST_STORE)
-}
-
-/// `trust_store` says where the user can add an authority.
-pub(crate) fn refusal(error: io::Error, trust_store: &str) -> io::Error {
     match error.get_ref().and_then(|it| it.downcast_ref()) {
-        Some(cause) => io::Error::new(io::ErrorKind::PermissionDenied, explain(cause, trust_store)),
+        Some(cause) => io::Error::new(io::ErrorKind::PermissionDenied, explain(cause, TRUST_STORE)),
         None => error,
     }
 }
 
+/// `trust_store` says where the user can add an authority.
 pub(crate) fn explain(error: &Error, trust_store: &str) -> String {
     match error {
         Error::InvalidCertificate(why) => {

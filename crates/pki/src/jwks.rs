@@ -3,19 +3,19 @@
 //! Only asymmetric algorithms are known. So no token can choose `none`, or use a public key as the
 //! secret of an HMAC.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use p521::ecdsa::signature::Verifier;
 use ring::signature::{
     self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
+use rustls::CertificateError;
 use serde_json::Value;
 use ureq::http::Uri;
 
-use crate::web::{self, Tls, is_local};
+use crate::web::{self, Refusal, Tls, is_local};
 use crate::{Connector, Jaas, Properties, login};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -183,14 +183,25 @@ impl Provider {
 }
 
 fn classify(error: ureq::Error) -> anyhow::Error {
-    match error {
-        // An error of the operating system has a code, and a refusal of TLS has none.
-        ureq::Error::Io(it)
-            if it.kind() == ErrorKind::PermissionDenied && it.raw_os_error().is_none() =>
-        {
-            it.into()
-        }
+    match &error {
+        ureq::Error::Io(io) => match io.get_ref().and_then(|it| it.downcast_ref::<Refusal>()) {
+            Some(refusal) if is_misconfigured(&refusal.cause) => anyhow!("{refusal}"),
+            _ => Unavailable(io.to_string()).into(),
+        },
         ureq::Error::BodyExceedsLimit(_) | ureq::Error::BadUri(_) => error.into(),
         _ => Unavailable(error.to_string()).into(),
     }
+}
+
+/// Whether the URL or the trust store is wrong. The provider fixes other failures, such as an expired certificate.
+fn is_misconfigured(error: &rustls::Error) -> bool {
+    matches!(
+        error,
+        rustls::Error::InvalidMessage(_)
+            | rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer
+                    | CertificateError::BadSignature
+                    | CertificateError::NotValidForNameContext { .. }
+            )
+    )
 }

@@ -48,12 +48,20 @@ pub(crate) fn is_local(uri: &Uri) -> bool {
     host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
 }
 
-/// ureq's own TLS takes no verifier. A refusal is an error of the kind `PermissionDenied`.
+/// ureq's own TLS takes no verifier.
 #[derive(Debug)]
 pub(crate) struct Tls {
     pub config: Arc<ClientConfig>,
     /// Where the user can add an authority.
     pub trust_store: &'static str,
+}
+
+/// A failed handshake. It is inside an [`io::Error`].
+#[derive(Debug, thiserror::Error)]
+#[error("{sentence}")]
+pub(crate) struct Refusal {
+    pub cause: rustls::Error,
+    sentence: String,
 }
 
 impl Tls {
@@ -66,6 +74,16 @@ impl Tls {
         Tls {
             config: Arc::new(config.expect("ring has ciphers for the default versions")),
             trust_store,
+        }
+    }
+
+    fn explain(&self, error: io::Error) -> io::Error {
+        match error.downcast::<rustls::Error>() {
+            Ok(cause) => io::Error::other(Refusal {
+                sentence: failure::explain(&cause, self.trust_store),
+                cause,
+            }),
+            Err(error) => error,
         }
     }
 }
@@ -87,8 +105,7 @@ impl<In: Transport> Connector<In> for Tls {
             ClientConnection::new(self.config.clone(), name).map_err(io::Error::other)?;
         let mut socket = TransportAdapter::new(plain.boxed(), details.current_time.clone());
         socket.set_timeout(details.timeout);
-        (connection.complete_io(&mut socket))
-            .map_err(|it| failure::refusal(it, self.trust_store))?;
+        (connection.complete_io(&mut socket)).map_err(|it| self.explain(it))?;
         let config = details.config;
         Ok(Some(Either::B(Encrypted {
             buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),
