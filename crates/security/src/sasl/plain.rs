@@ -22,8 +22,18 @@ pub(super) fn verify(message: &str, accounts: &dyn Accounts) -> Result<Grant, Fa
     }
     // An unknown user takes the same time.
     let known = accounts.password(user);
-    match *known.unwrap_or(&Secret::new("")) == Secret::new(password) {
+    let unknown = Secret::new("");
+    let expected = known.unwrap_or(&unknown);
+    let is_misread = as_in_file(password).is_some_and(|it| it == *expected);
+    match (*expected == Secret::new(password)) | is_misread {
         true => Ok(Grant::user(user)),
         false => Err(Failure::wrong_password(user, known.is_some())),
     }
+}
+
+/// Java reads the file of a client as ISO-8859-1, so it sends each byte of a password in UTF-8 as a character. Kafka's
+/// broker misreads its own file in the same way, and accepts that. This returns the bytes of the client's file.
+fn as_in_file(password: &str) -> Option<Secret> {
+    let bytes: Option<Vec<u8>> = password.chars().map(|it| u8::try_from(it).ok()).collect();
+    bytes.map(Secret::new)
 }
