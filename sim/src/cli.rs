@@ -485,7 +485,8 @@ pub(crate) fn read_scenario(file: &Path) -> Result<Scenario, SimError> {
             program()
         )));
     }
-    let text = String::from_utf8_lossy(&content);
+    // Bytes that are not UTF-8 do no harm in a comment. Elsewhere the parser names their line.
+    let text = text::decode(&content).unwrap_or_else(|_| String::from_utf8_lossy(&content).into());
     if let Some(bug) = planted_in(&text).filter(|bug| Some(*bug) != planted()) {
         let note = format!(
             "note: {name} was found with `ottla-sim --plant {bug}`, and that bug is off now"

@@ -31,6 +31,7 @@ mod resolver;
 mod scripts;
 mod settings;
 mod shapes;
+mod text_file;
 mod traces;
 mod usage;
 mod when;

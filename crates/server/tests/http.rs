@@ -70,6 +70,18 @@ fn each_node_finds_a_port_and_only_a_chosen_one_must_be_free() {
 }
 
 #[test]
+fn a_record_of_the_console_keeps_the_digits_of_its_numbers() {
+    let (node, value) = (start(&[]), r#"{"amount":12345678901234567.890}"#);
+    node.ask(&["topic", "create", "t"]).expect(0);
+    let body = format!(r#"{{"topic": "t", "value": {value}}}"#);
+    let head = "POST /api/v1/produce HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none";
+    let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    assert_eq!(send(&node, &request).0, 200);
+    let consumed = node.ask(&["consume", "t", "-o", ":end", "-f", "%v"]);
+    assert_eq!(consumed.expect(0), value);
+}
+
+#[test]
 fn hostile_peers_get_nothing_and_block_nobody() {
     let node = start(&[]);
     let body = format!("[{}0]", r#"{"":0},"#.repeat(20_000));

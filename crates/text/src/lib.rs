@@ -6,13 +6,16 @@
 //! # Ok::<(), ottla_text::Error>(())
 //! ```
 //!
+//! [`decode`] takes a whole file that must be text. [`Reader`] takes a stream that can also be binary.
 //! No error quotes the text, because it can contain a password.
 #![warn(missing_docs)]
 
 mod encoding;
 pub mod properties;
+mod stream;
 
 use encoding::Encoding;
+pub use stream::{Finding, Reader};
 
 /// Why a text cannot be read. The first line has the number 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

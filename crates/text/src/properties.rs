@@ -45,6 +45,20 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, Error> {
     Ok(out)
 }
 
+/// Writes a setting as a line of ASCII, which Java reads as [`parse`] does.
+#[must_use]
+pub fn line(key: &str, value: &str) -> String {
+    let escaped = |text: &str, special: &str| {
+        let unit = |(at, unit): (usize, u16)| match u8::try_from(unit).map(char::from) {
+            Ok(c) if special.contains(c) || (c == ' ' && at == 0) => format!("\\{c}"),
+            Ok(c @ ' '..='~') => c.to_string(),
+            _ => format!("\\u{unit:04x}"),
+        };
+        String::from_iter(text.encode_utf16().enumerate().map(unit))
+    };
+    format!("{}={}\n", escaped(key, "\\=: #!"), escaped(value, "\\"))
+}
+
 const BLANK: [char; 3] = [' ', '\t', '\u{c}'];
 
 fn ends_in_continuation(line: &str) -> bool {
@@ -130,6 +144,13 @@ mod tests {
         assert_eq!(pairs(text), expected);
         let lines = parse(text).unwrap().into_iter().map(|it| it.line);
         assert_eq!(Vec::from_iter(lines), [4, 5, 6, 7, 8, 10, 11, 12]);
+    }
+
+    #[test]
+    fn a_written_line_is_read_back() {
+        let (key, value) = ("#a b=c:", " x\\u\"\n\u{e4}\u{1f980} \\");
+        assert!(line(key, value).is_ascii());
+        assert_eq!(pairs(&line(key, value)), [(key.into(), value.into())]);
     }
 
     #[test]

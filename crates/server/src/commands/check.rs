@@ -97,10 +97,19 @@ fn read(path: &Path) -> Result<History> {
         Box::new(BufReader::new(File::open(path).map_err(unreadable)?))
     };
     let mut history = History::default();
-    for line in input.lines() {
-        history
-            .push_line(&line.with_context(reading)?)
-            .map_err(malformed)?;
+    for (number, line) in (1..).zip(text::Reader::new(input, drop).lines()) {
+        let line = match line {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                let problem = "it is not text in UTF-8 or UTF-16".to_owned();
+                return Err(malformed(Malformed {
+                    line: number,
+                    problem,
+                })
+                .into());
+            }
+            line => line.with_context(reading)?,
+        };
+        history.push_line(&line).map_err(malformed)?;
     }
     Ok(history)
 }

@@ -1,6 +1,6 @@
 //! `ottla user`
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Read as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -223,18 +223,26 @@ pub(crate) fn user_name(text: &str) -> Result<String, String> {
 
 /// No option takes a password itself, because other users of the machine can see arguments.
 pub(crate) fn read_password(path: &Path) -> Result<Secret> {
-    let text = match path.to_str() {
+    let bytes = match path.to_str() {
         Some("-") if std::io::stdin().is_terminal() => {
             return Err(Failure::usage("the terminal would show the password")
                 .next("pipe it in, or name a file")
                 .into());
         }
-        Some("-") => std::io::read_to_string(std::io::stdin()),
-        _ => std::fs::read_to_string(path),
+        Some("-") => std::io::stdin().lock().bytes().collect(),
+        _ => std::fs::read(path),
     };
-    let text = text.with_context(|| format!("cannot read the password from {}", path.display()))?;
-    match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(Failure::usage("the password is empty").into()),
-        password => Ok(Secret::new(password)),
+    let what = || format!("cannot read the password from {}", path.display());
+    let text = text::decode(&bytes.with_context(what)?).with_context(what)?;
+    let password = text.trim_end_matches('\n');
+    if password.is_empty() {
+        return Err(Failure::usage("the password is empty").into());
     }
+    if !password.is_ascii() {
+        tell!(
+            "note: the password is not ASCII. Java reads client files as ISO-8859-1, so write such characters \
+             there as \\uXXXX"
+        );
+    }
+    Ok(Secret::new(password))
 }

@@ -1,9 +1,13 @@
 //! Records as JSON objects.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use client::{ConsumerRecord, ProducerRecord};
 use records::Header;
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
 use types::TimestampMs;
 
 use super::{from_base64, to_base64};
@@ -77,10 +81,12 @@ pub(crate) fn of(record: &ConsumerRecord) -> JsonRecord {
 
 /// Parses a record to produce. It may have the fields of a consumed record; the offset is ignored.
 pub(crate) fn parse(line: &[u8]) -> Result<ProducerRecord, String> {
-    let value: Value =
+    let whole: &RawValue =
         serde_json::from_slice(line).map_err(|error| format!("invalid JSON: {error}"))?;
-    let Value::Object(object) = value else {
-        return Err("not a JSON object".to_owned());
+    let object: Object<'_> = read(whole).ok_or("not a JSON object")?;
+    let field = |name: &str| match object.get(name) {
+        Some(raw) => read(raw).ok_or_else(|| format!("`{name}` is not valid")),
+        None => Ok(Value::Null),
     };
     const KNOWN: &[&str] = &[
         "topic",
@@ -106,25 +112,25 @@ pub(crate) fn parse(line: &[u8]) -> Result<ProducerRecord, String> {
         value: bytes(&object, "value")?,
         ..ProducerRecord::default()
     };
-    match object.get("topic") {
-        None | Some(Value::Null) => {}
-        Some(Value::String(topic)) => record.topic = topic.as_str().into(),
-        Some(_) => return Err("`topic` must be a string".to_owned()),
+    match field("topic")? {
+        Value::Null => {}
+        Value::String(topic) => record.topic = topic.as_str().into(),
+        _ => return Err("`topic` must be a string".to_owned()),
     }
-    match object.get("partition") {
-        None | Some(Value::Null) => {}
-        Some(number) => {
+    match field("partition")? {
+        Value::Null => {}
+        number => {
             let number = number.as_i64().and_then(|n| i32::try_from(n).ok());
             record.partition = Some(number.ok_or("`partition` must be a number")?);
         }
     }
-    record.timestamp = match object.get("timestamp") {
-        None | Some(Value::Null) => None,
-        Some(Value::Number(ms)) => Some(
+    record.timestamp = match field("timestamp")? {
+        Value::Null => None,
+        Value::Number(ms) => Some(
             ms.as_i64()
                 .ok_or("`timestamp` must be a whole number of milliseconds")?,
         ),
-        Some(Value::String(text)) => {
+        Value::String(text) => {
             let parsed = text.parse::<jiff::Timestamp>();
             Some(
                 parsed
@@ -132,43 +138,70 @@ pub(crate) fn parse(line: &[u8]) -> Result<ProducerRecord, String> {
                     .as_millisecond(),
             )
         }
-        Some(_) => return Err("`timestamp` must be milliseconds or RFC 3339".to_owned()),
+        _ => return Err("`timestamp` must be milliseconds or RFC 3339".to_owned()),
     }
     .map(TimestampMs);
-    match object.get("headers") {
-        None | Some(Value::Null) => {}
-        Some(Value::Array(headers)) => {
-            for header in headers {
-                let header = header.as_object().ok_or("a header must be an object")?;
-                let key = header
-                    .get("key")
-                    .and_then(Value::as_str)
-                    .ok_or("a header needs a `key`")?;
-                let value = bytes(header, "value")?;
-                record
-                    .headers
-                    .push(Header::new(Bytes::copy_from_slice(key.as_bytes()), value));
-            }
-        }
-        Some(_) => return Err("`headers` must be an array".to_owned()),
+    let headers: Vec<&RawValue> = match given(&object, "headers") {
+        Some(headers) => read(headers).ok_or("`headers` must be an array")?,
+        None => Vec::new(),
+    };
+    for header in headers {
+        let header: Object<'_> = read(header).ok_or("a header must be an object")?;
+        let key = given(&header, "key").and_then(read::<String>);
+        let key = Bytes::from(key.ok_or("a header needs a `key`")?);
+        record
+            .headers
+            .push(Header::new(key, bytes(&header, "value")?));
     }
     Ok(record)
 }
 
+/// The fields stay text, because a [`Value`] rounds numbers to 64 bits.
+type Object<'a> = BTreeMap<String, &'a RawValue>;
+
+fn read<'a, T: Deserialize<'a>>(raw: &'a RawValue) -> Option<T> {
+    serde_json::from_str(raw.get()).ok()
+}
+
+/// A field that is not null.
+fn given<'a>(object: &Object<'a>, name: &str) -> Option<&'a RawValue> {
+    object.get(name).copied().filter(|raw| raw.get() != "null")
+}
+
 /// The bytes of a key or value. A number, object or array becomes its JSON text.
-fn bytes(object: &Map<String, Value>, name: &str) -> Result<Option<Bytes>, String> {
-    match (object.get(name), object.get(&format!("{name}_base64"))) {
-        (None | Some(Value::Null), Some(Value::String(text))) => {
+fn bytes(object: &Object<'_>, name: &str) -> Result<Option<Bytes>, String> {
+    let base64 = given(object, &format!("{name}_base64")).map(read::<String>);
+    let text = match (given(object, name), base64) {
+        (None, None) => return Ok(None),
+        (None, Some(Some(text))) => {
             let decoded =
                 from_base64(text.as_bytes()).map_err(|e| format!("`{name}_base64` {e}"))?;
-            Ok(Some(Bytes::from(decoded)))
+            return Ok(Some(Bytes::from(decoded)));
         }
-        (_, Some(other)) if !other.is_null() => Err(format!(
-            "`{name}_base64` must be a string, and `{name}` must not be set as well"
-        )),
-        (None | Some(Value::Null), _) => Ok(None),
-        (Some(Value::String(text)), _) => Ok(Some(Bytes::copy_from_slice(text.as_bytes()))),
-        (Some(other), _) => Ok(Some(Bytes::from(other.to_string()))),
+        (_, Some(_)) => {
+            return Err(format!(
+                "`{name}_base64` must be a string, and `{name}` must not be set as well"
+            ));
+        }
+        (Some(raw), None) if raw.get().starts_with('"') => read(raw),
+        (Some(raw), None) => compact(raw.get()),
+    };
+    let text = text.ok_or_else(|| format!("`{name}` has half of a surrogate pair"))?;
+    Ok(Some(Bytes::from(text)))
+}
+
+/// Valid JSON without spaces and needless escapes, so that equal keys have equal bytes. Numbers stay as they are.
+fn compact(mut json: &str) -> Option<String> {
+    let mut compact = String::with_capacity(json.len());
+    loop {
+        let (plain, rest) = json.split_at(json.find('"').unwrap_or(json.len()));
+        compact.extend(plain.split_ascii_whitespace());
+        let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<Value>();
+        let Some(string) = strings.next() else {
+            return Some(compact);
+        };
+        compact.push_str(&string.ok()?.to_string());
+        json = &rest[strings.byte_offset()..];
     }
 }
 
@@ -201,6 +234,18 @@ mod tests {
         assert_eq!(record.key.as_deref(), Some(b"7".as_slice()));
         assert_eq!(record.timestamp, Some(TimestampMs(5)));
         assert_eq!(parse(b"{}").unwrap(), ProducerRecord::default());
+    }
+
+    #[test]
+    fn numbers_keep_their_digits() {
+        let line = br#"{"key": 19.90, "headers": [{"key": "h", "value": 1e999}],
+            "value": {"b": [12345678901234567.89, -0.0], "a": "\u00e9 \" 1.0", "id": 123456789012345678901}}"#;
+        let record = parse(line).unwrap();
+        let value =
+            r#"{"b":[12345678901234567.89,-0.0],"a":"é \" 1.0","id":123456789012345678901}"#;
+        assert_eq!(record.value.unwrap(), value);
+        assert_eq!(record.key.unwrap(), "19.90");
+        assert_eq!(record.headers[0].value.as_ref().unwrap(), "1e999");
     }
 
     #[test]

@@ -72,52 +72,96 @@ impl Reader {
         Ok(Reader::Pieces(pieces))
     }
 
-    /// The next record, or `None` at the end of the input. `number` is that of the record; the first is 1.
+    /// How much may be changed of an input in this format.
+    pub(crate) fn decoding(&self) -> Decoding {
+        let Reader::Pieces(pieces) = self else {
+            return Decoding::Lines;
+        };
+        let names_cr = |piece: &Piece| matches!(piece, Piece::Literal(it) if it.contains(&b'\r'));
+        match pieces.last() {
+            _ if pieces.iter().any(has_size) => Decoding::None,
+            Some(Piece::Literal(end)) if end.ends_with(b"\n") && !pieces.iter().any(names_cr) => {
+                Decoding::Lines
+            }
+            Some(Piece::Literal(_)) => Decoding::Characters,
+            _ => Decoding::None,
+        }
+    }
+
+    /// The next record, or `None` at the end of the input. `lines` counts the lines, if each record is one.
     ///
     /// # Errors
     /// The input cannot be read, or does not match the format ([`io::ErrorKind::InvalidData`]).
     pub(crate) fn next(
         &self,
         input: &mut impl BufRead,
-        number: u64,
+        lines: &mut u64,
     ) -> io::Result<Option<ProducerRecord>> {
-        match self {
-            Reader::Json => loop {
-                let mut line = Vec::new();
-                let limit = FIELD_BYTES_MAX as u64;
-                if input.take(limit).read_until(b'\n', &mut line)? == 0 {
-                    return Ok(None);
-                }
-                if !line.trim_ascii().is_empty() {
-                    return json::parse(&line).map(Some).map_err(wrong);
-                }
-            },
-            Reader::Pieces(pieces) => {
-                if input.fill_buf()?.is_empty() {
-                    return Ok(None);
-                }
-                if !is_line(pieces) {
-                    return read(pieces, input, None).map(Some);
-                }
-                let mut line = Vec::new();
-                let limit = FIELD_BYTES_MAX as u64 + 1;
-                input.take(limit).read_until(b'\n', &mut line)?;
-                if !line.ends_with(b"\n") {
-                    line = checked(line)?;
-                }
-                read(pieces, &mut &line[..], Some(number)).map(Some)
+        while !input.fill_buf()?.is_empty() {
+            if let Reader::Pieces(pieces) = self
+                && !is_line(pieces)
+            {
+                return read(pieces, input, None).map(Some);
+            }
+            let mut line = Vec::new();
+            let limit = FIELD_BYTES_MAX as u64 + 1;
+            input.take(limit).read_until(b'\n', &mut line)?;
+            if !line.ends_with(b"\n") {
+                line = checked(line)?;
+            }
+            *lines += 1;
+            let record = match self {
+                Reader::Json => read_json(&line, *lines),
+                Reader::Pieces(pieces) => read(pieces, &mut &line[..], Some(*lines)),
+            };
+            // A blank line is left out, unless the format makes a record of it.
+            if record.is_ok() || !line.trim_ascii().is_empty() {
+                return record.map(Some);
             }
         }
+        Ok(None)
+    }
+}
+
+/// What is changed of an input that is text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decoding {
+    None,
+    /// The byte order mark is removed, and UTF-16 becomes UTF-8.
+    Characters,
+    /// The same, and each line ends with `\n`.
+    Lines,
+}
+
+fn read_json(line: &[u8], number: u64) -> io::Result<ProducerRecord> {
+    json::parse(line.trim_ascii_end()).map_err(|why| {
+        let why = match line.trim_ascii() {
+            [b'[', ..] => {
+                "expected one object per line; `jq -c '.[]'` converts an array".to_owned()
+            }
+            [b'{'] => {
+                "expected one object per line; `jq -c .` joins the lines of an object".to_owned()
+            }
+            _ if str::from_utf8(line).is_err() => {
+                "JSON must be UTF-8; `iconv -f ENCODING -t UTF-8` converts it".to_owned()
+            }
+            _ => why.replace(" at line 1 column", " at column"),
+        };
+        wrong(format!("line {number}: {why}"))
+    })
+}
+
+/// Whether this is a size, or a number in binary.
+fn has_size(piece: &Piece) -> bool {
+    match piece {
+        Piece::KeySize(_) | Piece::ValueSize(_) => true,
+        Piece::Partition(digits) => fixed(*digits).is_some(),
+        _ => false,
     }
 }
 
 /// Whether a record is exactly one line. If its fields have sizes, they may contain line ends.
 fn is_line(pieces: &[Piece]) -> bool {
-    let has_size = |piece: &Piece| match piece {
-        Piece::KeySize(_) | Piece::ValueSize(_) => true,
-        Piece::Partition(digits) => fixed(*digits).is_some(),
-        _ => false,
-    };
     let Some((Piece::Literal(end), fields)) = pieces.split_last() else {
         return false;
     };
@@ -311,8 +355,8 @@ mod tests {
 
     fn all(format: &str, mut input: &[u8]) -> io::Result<Vec<ProducerRecord>> {
         let reader = Reader::new(format).unwrap();
-        let mut records = Vec::new();
-        while let Some(record) = reader.next(&mut input, records.len() as u64 + 1)? {
+        let (mut records, mut lines) = (Vec::new(), 0);
+        while let Some(record) = reader.next(&mut input, &mut lines)? {
             records.push(record);
         }
         Ok(records)
@@ -363,6 +407,38 @@ mod tests {
             pairs(&records),
             [(Some(b"a".as_slice()), Some(b"1\n2".as_slice()))]
         );
+    }
+
+    #[test]
+    fn blank_lines_are_left_out_but_counted() {
+        assert_eq!(all("%k\\t%v\\n", b"a\t1\n\nb\t2\n \n\n").unwrap().len(), 2);
+        assert_eq!(all("%v\\n", b"a\n\n").unwrap().len(), 2);
+        for (format, input, message) in [
+            ("%k:%v\\n", "\na:1\n\nb\n", "line 4 has no `:`"),
+            ("json", "{}\n\n[\n", "line 3: expected one object per line"),
+            ("json", "\n{]\n", "line 2: invalid JSON"),
+        ] {
+            let error = all(format, input.as_bytes()).unwrap_err().to_string();
+            assert!(error.starts_with(message), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_formats_of_lines_change_line_ends() {
+        for (format, decoding) in [
+            ("json", Decoding::Lines),
+            ("%k\\t%v\\n", Decoding::Lines),
+            ("%v\\r\\n", Decoding::Characters),
+            ("%v\\0", Decoding::Characters),
+            ("%v", Decoding::None),
+            ("%V %v\\n", Decoding::None),
+        ] {
+            assert_eq!(
+                Reader::new(format).unwrap().decoding(),
+                decoding,
+                "{format}"
+            );
+        }
     }
 
     #[test]

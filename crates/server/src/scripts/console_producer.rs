@@ -10,6 +10,7 @@ use clap::Parser;
 use client::{Delivery, Header, Producer, ProducerRecord, Str};
 use env::{Either, Either3, race, race3};
 use env_tokio::{Signals, TokioEnv};
+use text::Finding;
 use tokio::sync::mpsc::Receiver;
 
 use super::client::{Brokers, Settings};
@@ -17,6 +18,7 @@ use super::{Ended, Script, ended_by, print, say, usage};
 use crate::cli::key_value;
 use crate::commands::produce::input::{self, Chunk};
 use crate::connect;
+use crate::formats::read::Decoding;
 use crate::output::tell;
 
 /// Write each line of stdin as a record.
@@ -124,7 +126,16 @@ impl Script for ConsoleProducer {
         let config = self.settings()?.config("console-producer")?;
         connect::run_with_signals(env_tokio::Workers::Caller, async |env, mut signals| {
             let producer = Producer::new(&env, config.client, config.producer)?;
-            let records = input::start(None, move |input, number| lines.next(input, number))?;
+            let warn = |finding| {
+                if finding == Finding::Utf16 {
+                    tell!(
+                        "WARN The input is UTF-16, and is written as UTF-8. `ottla produce --raw` takes the bytes untouched."
+                    );
+                }
+            };
+            let records = input::start(None, Decoding::Lines, warn, move |input, count| {
+                lines.next(input, count)
+            })?;
             let mut sent = Sent::default();
             let end = self.send(&producer, records, &mut sent, &mut signals).await;
             // The records before a bad line or a signal are still written.
@@ -268,7 +279,7 @@ impl Lines {
         Ok(lines)
     }
 
-    fn next(&self, input: &mut dyn BufRead, number: u64) -> io::Result<Option<ProducerRecord>> {
+    fn next(&self, input: &mut dyn BufRead, count: &mut u64) -> io::Result<Option<ProducerRecord>> {
         if self.has_prompt {
             print(">")?;
         }
@@ -278,6 +289,17 @@ impl Lines {
         }
         line.pop_if(|it| *it == b'\n');
         line.pop_if(|it| *it == b'\r');
+        *count += 1;
+        let number = *count;
+        let needs_separator = self.key_separator.is_some() || self.headers_delimiter.is_some();
+        if line.is_empty()
+            && needs_separator
+            && !self.ignores_errors
+            && !self.has_prompt
+            && is_blank_to_end(input)?
+        {
+            return Ok(None);
+        }
         let mut rest = Bytes::from(line);
         let cut = |rest: &mut Bytes, separator: Option<&String>, what: &str| {
             let Some(separator) = separator else {
@@ -330,6 +352,14 @@ impl Lines {
                 .is_none_or(|marker| text != marker)
         })
     }
+}
+
+/// Skips empty lines. Returns whether the input ends with them.
+fn is_blank_to_end(input: &mut dyn BufRead) -> io::Result<bool> {
+    while input.fill_buf()?.starts_with(b"\n") {
+        input.consume(1);
+    }
+    Ok(input.fill_buf()?.is_empty())
 }
 
 /// Takes what stands before the separator, and removes the separator.

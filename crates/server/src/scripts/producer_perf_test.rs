@@ -186,8 +186,14 @@ impl ProducerPerfTest {
             "Reading payloads from: {}",
             std::path::absolute(path)?.display()
         );
-        let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        let name = || path.display().to_string();
         let delimiter = self.payload_delimiter.replace("\\n", "\n");
+        let bytes = std::fs::read(path).with_context(name)?;
+        let mut reader = text::Reader::new(&bytes[..], drop);
+        if delimiter != "\n" {
+            reader = reader.keeping_line_ends();
+        }
+        let text = std::io::read_to_string(reader).with_context(name)?;
         let values = Vec::from_iter(
             text.split_terminator(&delimiter)
                 .map(|it| Bytes::from(it.to_owned())),

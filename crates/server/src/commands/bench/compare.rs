@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
 
 use super::page::Page;
@@ -116,8 +116,8 @@ pub(super) fn run(args: &Compare, output: Output) -> Result<Exit> {
 }
 
 fn read(path: &Path) -> Result<Report> {
-    let text = std::fs::read(path).with_context(|| path.display().to_string())?;
-    let mut report: Report = serde_json::from_slice(&text).map_err(|error| {
+    let text = crate::text_file::read(path)?;
+    let mut report: Report = serde_json::from_str(&text).map_err(|error| {
         Failure::usage(format!("{} is no result of a run: {error}", path.display()))
             .next("save one with `ottla bench produce --output json > FILE`")
     })?;

@@ -6,7 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use client::ProducerRecord;
+use text::Finding;
 use tokio::sync::mpsc;
+
+use crate::formats::read::Decoding;
 
 /// Records are handed over in chunks: one by one would be slow for a large file.
 const CHUNK_RECORDS_MAX: usize = 256;
@@ -15,20 +18,22 @@ const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Some records, or the error that ended the input.
 pub(crate) type Chunk = io::Result<Vec<ProducerRecord>>;
 
-/// Reads the record with this number. `None` at the end of the input.
+/// Reads the next record, and adds its lines to the count. `None` at the end of the input.
 pub(crate) trait ReadRecord:
-    Fn(&mut dyn BufRead, u64) -> io::Result<Option<ProducerRecord>>
+    Fn(&mut dyn BufRead, &mut u64) -> io::Result<Option<ProducerRecord>>
 {
 }
 
-impl<F: Fn(&mut dyn BufRead, u64) -> io::Result<Option<ProducerRecord>>> ReadRecord for F {}
+impl<F: Fn(&mut dyn BufRead, &mut u64) -> io::Result<Option<ProducerRecord>>> ReadRecord for F {}
 
-/// Starts the thread.
+/// Starts the thread. `report` learns what the decoding finds.
 ///
 /// # Errors
 /// The file cannot be opened.
 pub(crate) fn start(
     file: Option<&Path>,
+    decoding: Decoding,
+    report: impl Fn(Finding) + Send + 'static,
     reader: impl ReadRecord + Send + 'static,
 ) -> Result<mpsc::Receiver<Chunk>> {
     // The channel is short, so that a large file is not read into memory.
@@ -41,9 +46,17 @@ pub(crate) fn start(
         }
         None => None,
     };
-    let read_all = move || match opened {
-        Some(file) => hand_over(&reader, BufReader::with_capacity(1 << 16, file), &sender),
-        None => hand_over(&reader, io::stdin().lock(), &sender),
+    let read_all = move || {
+        let input: Box<dyn io::Read> = match opened {
+            Some(file) => Box::new(file),
+            None => Box::new(io::stdin().lock()),
+        };
+        let decoded = |input| text::Reader::new(BufReader::with_capacity(1 << 16, input), report);
+        match decoding {
+            Decoding::None => hand_over(&reader, input, &sender),
+            Decoding::Characters => hand_over(&reader, decoded(input).keeping_line_ends(), &sender),
+            Decoding::Lines => hand_over(&reader, decoded(input), &sender),
+        }
     };
     let spawned = std::thread::Builder::new()
         .name("input".to_owned())
@@ -57,14 +70,14 @@ fn hand_over(reader: &impl ReadRecord, input: impl io::Read, sender: &mpsc::Send
     let mut input = BufReader::with_capacity(1 << 16, input);
     let mut chunk = Vec::new();
     let mut bytes = 0;
-    let mut number = 1;
+    let mut lines = 0;
     loop {
-        let end = match reader(&mut input, number) {
+        let end = match reader(&mut input, &mut lines) {
             Ok(Some(record)) => {
-                number += 1;
                 bytes += record.value.as_ref().map_or(0, |value| value.len());
                 chunk.push(record);
-                let has_more = !input.buffer().is_empty();
+                // Blank lines need not be a record.
+                let has_more = (input.buffer().iter().take(64)).any(|it| !it.is_ascii_whitespace());
                 if has_more && chunk.len() < CHUNK_RECORDS_MAX && bytes < CHUNK_BYTES_MAX {
                     continue;
                 }
@@ -99,7 +112,7 @@ mod tests {
     fn an_error_comes_after_all_records() {
         let (sender, mut receiver) = mpsc::channel(1000);
         let reader = Reader::new("%p %v\\n").unwrap();
-        let reader = |mut input: &mut dyn BufRead, number| reader.next(&mut input, number);
+        let reader = |mut input: &mut dyn BufRead, lines: &mut u64| reader.next(&mut input, lines);
         let input: String = (0..1000)
             .map(|i| format!("{i} v\n"))
             .chain(["broken".to_owned()])

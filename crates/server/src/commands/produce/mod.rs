@@ -18,6 +18,7 @@ use env::{Clock, Either, Env, race};
 use env_tokio::{Signals, TokioEnv, Workers};
 use protocol::Str;
 use records::{Codec, Header};
+use text::Finding;
 use tokio::sync::mpsc;
 use types::ErrorCode;
 
@@ -28,7 +29,7 @@ use crate::completion;
 use crate::connect::Connect;
 use crate::exit::{self, Exit, Failure, Tally};
 use crate::formats;
-use crate::formats::read::Reader;
+use crate::formats::read::{Decoding, Reader};
 use crate::output::{self, Output, rows, tell};
 use crate::progress::Progress;
 
@@ -54,7 +55,9 @@ Replaces: kafka-console-producer.sh";
 
 const LINES: &str = "\
 If the format ends with \\n, each line is a record. If it does not, the last field takes the rest of
-the input, with its line ends.";
+the input, with its line ends.
+Lines of text may end with \\n, \\r\\n or \\r, and may be UTF-16 or start with a byte order mark.
+Binary data, and formats with sizes or without a separator at their end, are read untouched.";
 
 /// Write records from stdin or a file to a topic. Each line is the value of a record.
 ///
@@ -89,6 +92,9 @@ pub(crate) struct Produce {
     /// Read from a file instead of stdin.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Take the bytes untouched: keep \r before \n, a byte order mark, and UTF-16.
+    #[arg(long)]
+    raw: bool,
     /// Time that a batch waits for more records.
     #[arg(long, value_name = "MS", default_value_t = 5)]
     linger_ms: u64,
@@ -364,9 +370,22 @@ async fn produce(
     if is_typed {
         tell!("reading records from the terminal; Ctrl-D ends");
     }
-    let mut input = input::start(args.file.as_deref(), move |mut input, number| {
-        reader.next(&mut input, number)
-    })?;
+    let decoding = match args.raw {
+        true => Decoding::None,
+        false => reader.decoding(),
+    };
+    // The encoding of JSON does not change its records.
+    let note = if reader == Reader::Json {
+        drop
+    } else {
+        note_finding
+    };
+    let mut input = input::start(
+        args.file.as_deref(),
+        decoding,
+        note,
+        move |mut input, lines| reader.next(&mut input, lines),
+    )?;
     let mut owner = None;
     let starting = Writer::start(args, &env, client, &mut owner);
     let producer = unless_interrupted(starting, &mut signals).await??;
@@ -422,6 +441,18 @@ async fn produce(
         }
     }
     report(outcomes, started, broken, output)
+}
+
+fn note_finding(finding: Finding) {
+    const RAW: &str = "`--raw` takes the bytes untouched";
+    match finding {
+        Finding::ByteOrderMark => tell!("note: the byte order mark is left out; {RAW}"),
+        Finding::Utf16 => tell!("note: the input is UTF-16, and is written as UTF-8; {RAW}"),
+        Finding::LineEnd => tell!("note: the \\r at the end of lines is left out; {RAW}"),
+        Finding::OtherEncoding => tell!(
+            "note: the input is not UTF-8, and keeps its encoding; `iconv -f ENCODING -t UTF-8` converts it"
+        ),
+    }
 }
 
 async fn unless_interrupted<T>(work: impl Future<Output = T>, signals: &mut Signals) -> Result<T> {

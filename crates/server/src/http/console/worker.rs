@@ -180,6 +180,7 @@ impl Worker {
             admin: &mut admin,
             node: &self.node,
             input,
+            body: &request.body,
         };
         let result = match is_post {
             true => api::change(name, call).await,

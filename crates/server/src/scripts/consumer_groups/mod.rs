@@ -1,6 +1,7 @@
 //! `kafka-consumer-groups.sh`
 
 mod describe;
+mod offsets_file;
 mod reset;
 
 use std::collections::BTreeMap;

@@ -1,9 +1,9 @@
 //! `kafka-consumer-groups.sh --reset-offsets`
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{ArgGroup, Args};
 use client::{
     Admin, CommittedOffset, Isolation, Offset, OffsetSpec, Str, TimestampMs, TopicPartition,
@@ -11,7 +11,7 @@ use client::{
 use env_tokio::TokioEnv;
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
-use super::{ConsumerGroups, is_missing, print_table};
+use super::{ConsumerGroups, is_missing, offsets_file, print_table};
 use crate::output::tell;
 use crate::scripts::client::topic;
 use crate::scripts::java::Width::{AtLeast, Fixed};
@@ -150,7 +150,7 @@ impl Reset {
         let planned = self
             .from_file
             .as_deref()
-            .map(|path| read(path, group, args.group.len() == 1));
+            .map(|path| offsets_file::read(path, group, args.group.len() == 1));
         let planned = planned.transpose()?;
         let partitions = match &planned {
             Some(planned) => planned.keys().cloned().collect(),
@@ -243,41 +243,9 @@ async fn look_up(
     Ok(offsets)
 }
 
-/// Reads the offsets of a group from lines of `GROUP,TOPIC,PARTITION,OFFSET`. For one group, its name can be left out.
-fn read(path: &Path, group: &str, is_only_group: bool) -> Result<Offsets> {
-    let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
-    let mut offsets = Offsets::new();
-    for line in text.lines().filter(|line| !line.trim().is_empty()) {
-        let wrong = || {
-            usage(format!(
-                "{}: `{line}` is not GROUP,TOPIC,PARTITION,OFFSET",
-                path.display()
-            ))
-        };
-        // Only the name of a group can have a comma.
-        let (offset, partition, topic) =
-            match line.rsplitn(4, ',').map(str::trim).collect::<Vec<_>>()[..] {
-                [offset, partition, topic] if is_only_group => (offset, partition, topic),
-                [offset, partition, topic, name] if unquoted(name) == group => {
-                    (offset, partition, topic)
-                }
-                [_, _, _, _] => continue,
-                _ => return Err(wrong()),
-            };
-        let at = TopicPartition::new(unquoted(topic), partition.parse().map_err(|_| wrong())?);
-        offsets.insert(at, offset.parse().map_err(|_| wrong())?);
-    }
-    Ok(offsets)
-}
-
 fn quoted(field: &str) -> String {
     match field.contains([',', '"', ' ']) {
         true => format!("\"{}\"", field.replace('"', "\"\"")),
         false => field.to_owned(),
     }
-}
-
-fn unquoted(field: &str) -> String {
-    let inner = field.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-    inner.map_or_else(|| field.to_owned(), |it| it.replace("\"\"", "\""))
 }

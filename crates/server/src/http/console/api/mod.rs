@@ -35,6 +35,8 @@ pub(super) struct Call<'a> {
     pub admin: &'a mut Admin<TokioEnv>,
     pub node: &'a Node,
     pub input: Value,
+    /// The text of `input`, in which numbers have all their digits.
+    pub body: &'a [u8],
 }
 
 pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {

@@ -42,8 +42,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
 
 /// The body is a record as `ottla produce -f json` reads it.
 pub(super) async fn produce(call: Call<'_>) -> Answer {
-    let record =
-        formats::json::parse(call.input.to_string().as_bytes()).map_err(Problem::invalid)?;
+    let record = formats::json::parse(call.body).map_err(Problem::invalid)?;
     let topic = super::find_topic(call.admin, &record.topic).await?;
     partitions_of(&topic, record.partition.as_slice())?;
     let cluster = call.admin.cluster();
