@@ -12,7 +12,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use crate::commands::simulator;
 use crate::commands::{
     acl, backup, bench, check, cluster, compat, config, consume, doctor, explain, format, group,
-    log, produce, quota, serve, shell, top, topic, txn, user, version,
+    log, produce, profile, quota, serve, shell, top, topic, txn, user, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -89,6 +89,7 @@ enum Command {
     Acl(acl::AclArgs),
     Quota(quota::QuotaArgs),
     Config(config::Config),
+    Profile(profile::ProfileArgs),
     Backup(backup::BackupArgs),
     Doctor(doctor::DoctorArgs),
     Explain(explain::Explain),
@@ -228,10 +229,11 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
 /// Moves `--bootstrap` and the other connection options behind the first word of the command: people write
 /// `ottla -b HOST topic list`, too. There clap accepts them where they mean something, and refuses them elsewhere.
 pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<OsString> {
-    const MOVED: [&str; 5] = [
+    const MOVED: [&str; 6] = [
         "-b",
         "--bootstrap",
         "--command-config",
+        "--profile",
         "--timeout",
         "--client-id",
     ];
@@ -244,7 +246,7 @@ pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<O
         if !text.starts_with('-') {
             ordered.push(arg);
             // Only some of their subcommands connect.
-            if ["backup", "doctor"].contains(&&*text) {
+            if ["backup", "doctor", "profile"].contains(&&*text) {
                 ordered.extend(args.next());
             }
             ordered.append(&mut moved);
@@ -360,6 +362,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Acl(args) => acl::run(args, output),
         Command::Quota(args) => quota::run(args, output),
         Command::Config(args) => config::run(args, output),
+        Command::Profile(args) => profile::run(args, output),
         Command::Backup(args) => backup::run(args, output),
         Command::Doctor(args) => doctor::run(args, output),
         Command::Explain(args) => explain::run(args, output),

@@ -10,14 +10,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap_complete::engine::{self, ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::Shells;
+use client::Admin;
 use client::admin::{Resource, ResourceKind};
-use client::{Admin, ClientOptions};
 use env_tokio::TokioEnv;
 use metadata::configs::{self, Scope};
 use protocol::Str;
 
 use crate::cli::connection_options_after_command;
-use crate::connect::{self, BOOTSTRAP_DEFAULT, BOOTSTRAP_VARIABLE};
+use crate::connect::profiles::{self, Profiles};
+use crate::connect::{self, target::Target};
 use crate::exit::Exit;
 
 /// The script sets it to the name of the shell.
@@ -146,18 +147,20 @@ fn option(names: &[&str]) -> Option<String> {
 /// Asks the cluster that the command line names. Without an answer there are no candidates: an error message would
 /// land in the middle of what somebody types.
 fn ask<T: Default>(question: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> client::Result<T>) -> T {
-    let bootstrap = option(&["-b", "--bootstrap"])
-        .or_else(|| std::env::var(BOOTSTRAP_VARIABLE).ok())
-        .unwrap_or_else(|| BOOTSTRAP_DEFAULT.to_owned());
-    let file =
-        option(&["--command-config"]).or_else(|| std::env::var(connect::CONFIG_VARIABLE).ok());
-    let (Ok(mut options), Ok(security)) = (
-        ClientOptions::new(&bootstrap),
-        connect::security(file.as_ref().map(AsRef::as_ref)),
-    ) else {
+    let Ok(profile) = option(&["--profile"])
+        .map(|it| profiles::name(&it))
+        .transpose()
+    else {
         return T::default();
     };
-    options.security = security;
+    let target = Target {
+        bootstrap: option(&["-b", "--bootstrap"]),
+        command_config: option(&["--command-config"]).map(Into::into),
+        profile,
+    };
+    let Ok(options) = target.options() else {
+        return T::default();
+    };
     let timeout = option(&["--timeout"]).and_then(|text| connect::timeout(&text).ok());
     let timeout = timeout.unwrap_or(TIMEOUT);
     let options = options.client_id("ottla-completion").timeout(timeout);
@@ -174,6 +177,14 @@ fn matching(names: impl IntoIterator<Item = String>, current: &OsStr) -> Vec<Com
         .filter(|name| name.starts_with(&*current))
         .map(CompletionCandidate::new)
         .collect()
+}
+
+/// Completes the name of a profile.
+pub(crate) fn profiles() -> ArgValueCompleter {
+    ArgValueCompleter::new(|current: &OsStr| {
+        let names = Profiles::of_user().and_then(|it| it.names());
+        matching(names.unwrap_or_default(), current)
+    })
 }
 
 /// Completes the name of a topic.

@@ -1,20 +1,24 @@
 //! The connection options of commands, and how a command runs: with a time limit, until it is done or interrupted.
 
+pub(crate) mod profiles;
+pub(crate) mod target;
+
 use std::cell::Cell;
-use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use client::{Admin, ClientOptions, Dialer};
+use client::{Admin, ClientOptions};
 use env::{Clock, Either, Either3, Env, race, race3};
 use env_tokio::{Runtime, RuntimeOptions, Signals, TokioClock, TokioEnv, Workers};
 use tokio::sync::watch;
 use types::Mono;
 
-use crate::exit::{self, Exit, Failure};
+use self::target::Target;
+use crate::exit::{Exit, Failure};
 use crate::output::tell;
-use crate::{settings, when};
+use crate::when;
 
 /// The client's own timeout is a little shorter than the command's: its error says what took too long.
 const GRACE: Duration = Duration::from_millis(250);
@@ -24,26 +28,10 @@ const REACTION: Duration = Duration::from_secs(3);
 
 const CONNECTION: &str = "Connection";
 
-pub(crate) const BOOTSTRAP_DEFAULT: &str = "localhost:9092";
-pub(crate) const BOOTSTRAP_VARIABLE: &str = "OTTLA_BOOTSTRAP";
-pub(crate) const CONFIG_VARIABLE: &str = "OTTLA_COMMAND_CONFIG";
-
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Connect {
-    /// Some brokers of the cluster.
-    #[arg(
-        short,
-        long,
-        alias = "bootstrap-server",
-        global = true,
-        env = BOOTSTRAP_VARIABLE,
-        hide_env_values = true,
-        default_value = BOOTSTRAP_DEFAULT,
-        value_name = "HOST:PORT,...",
-        help_heading = CONNECTION,
-        display_order = 901
-    )]
-    pub bootstrap: String,
+    #[command(flatten)]
+    pub target: Target,
     /// Time limit: 500ms, 10s, 2m. For produce and consume: time without progress.
     #[arg(
         long,
@@ -65,25 +53,6 @@ pub(crate) struct Connect {
         display_order = 903
     )]
     pub client_id: String,
-    /// File with security.protocol, ssl.* and sasl.*.
-    #[arg(long, global = true, env = CONFIG_VARIABLE, hide_env_values = true, value_name = "FILE", help_heading = CONNECTION, display_order = 904)]
-    pub command_config: Option<PathBuf>,
-}
-
-/// Reads the file of `--command-config`.
-pub(crate) fn security(file: Option<&Path>) -> Result<Dialer> {
-    let Some(file) = file else {
-        return Ok(Dialer::default());
-    };
-    let properties = pki::Properties::new(settings::read_file(file)?);
-    let dialer = pki::dialer(&properties).with_context(|| file.display().to_string())?;
-    for key in properties.unread() {
-        tracing::warn!(
-            "{key} in {} is ignored: only security settings count",
-            file.display()
-        );
-    }
-    Ok(dialer)
 }
 
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
@@ -97,12 +66,8 @@ pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
 impl Connect {
     /// The same options for another process.
     pub(crate) fn arguments(&self) -> Vec<String> {
-        let file = self.command_config.iter();
-        let mut arguments: Vec<_> = file
-            .map(|it| format!("--command-config={}", it.display()))
-            .collect();
+        let mut arguments = self.target.arguments();
         arguments.extend([
-            format!("--bootstrap={}", self.bootstrap),
             format!("--timeout={}ms", self.timeout.as_millis()),
             format!("--client-id={}", self.client_id),
         ]);
@@ -110,9 +75,7 @@ impl Connect {
     }
 
     pub(crate) fn options(&self) -> Result<ClientOptions> {
-        let mut options = ClientOptions::new(&self.bootstrap)
-            .map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
-        options.security = security(self.command_config.as_deref()).map_err(exit::configuration)?;
+        let mut options = self.target.options()?;
         // Commands that change something with an offset switch this off.
         options.accepts_stale_offsets = true;
         Ok(options.client_id(&self.client_id).timeout(self.timeout))
@@ -174,6 +137,24 @@ pub(crate) struct Deadline {
     limit: Option<Duration>,
     until: watch::Sender<Option<Mono>>,
     asking: Cell<bool>,
+    /// The end of the retries of [`retry_to_the_end`]. `None` in a command that repeats itself, such as `top`.
+    retries_until: Cell<Option<Mono>>,
+}
+
+tokio::task_local! {
+    static DEADLINE: Rc<Deadline>;
+}
+
+/// Gives the time that the running command has left to the retries of a part that it can do without. Afterwards the
+/// command has its whole time again, to show the other parts, but none for further retries.
+///
+/// `None` if no time is left, or the caller is no command with a time limit.
+pub(crate) async fn retry_to_the_end<T, F: Future<Output = T>>(
+    retry: impl FnOnce(Mono) -> F,
+) -> Option<T> {
+    let deadline = DEADLINE.try_with(Rc::clone).ok()?;
+    let until = (deadline.retries_until.get()).filter(|until| *until > deadline.clock.mono())?;
+    Some(deadline.suspended(retry(until)).await)
 }
 
 impl Deadline {
@@ -184,6 +165,7 @@ impl Deadline {
             limit,
             until: watch::Sender::new(until),
             asking: Cell::new(false),
+            retries_until: Cell::new(until),
         }
     }
 
@@ -192,11 +174,13 @@ impl Deadline {
         self.asking.set(true);
         let answer = self.suspended(answer).await;
         self.asking.set(false);
+        self.retries_until.set(*self.until.borrow());
         answer
     }
 
     /// Sleeps. Afterwards the command has its whole time again.
     pub(crate) async fn pause(&self, time: Duration) {
+        self.retries_until.set(None);
         self.suspended(self.clock.sleep_until(self.clock.mono().after(time)))
             .await;
     }
@@ -248,9 +232,9 @@ pub(crate) fn run<T>(
     let (runtime, mut signals) = start(Workers::Caller, 1)?;
     let env = runtime.env().clone();
     let end = runtime.block_on(async {
-        let deadline = Deadline::new(*env.clock(), limit);
+        let deadline = Rc::new(Deadline::new(*env.clock(), limit));
         match race3(
-            command(env.clone(), &deadline),
+            DEADLINE.scope(deadline.clone(), command(env.clone(), &deadline)),
             signals.next(),
             deadline.passed(),
         )

@@ -6,12 +6,12 @@ use anyhow::Result;
 use client::{Admin, FoundOffset, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
 use jiff::Timestamp;
-use types::{Offset, TimestampMs};
+use types::{ErrorCode, Offset, TimestampMs};
 
 use crate::exit::{Failure, Tally};
-use crate::when;
+use crate::{connect, when};
 
-/// A partition that may not answer gets this part of the command's time, so that there is time for the others.
+/// A partition that may not answer gets at least this part of the timeout.
 const TIMEOUT_PARTS: u32 = 5;
 
 pub(crate) const HELP: &str = "\
@@ -158,7 +158,8 @@ fn failure(at: &TopicPartition, error: &client::Error) -> Failure {
 enum Wait {
     /// The whole time of the command: it cannot do without the answer.
     Whole,
-    /// A part of it: the command goes on without the answer.
+    /// The time that the command has left: it goes on without the answer. The console, and a partition on a failed
+    /// disk, get only a part of the timeout.
     Part,
 }
 
@@ -220,8 +221,22 @@ async fn look_up(
             .after(cluster.options().timeout / TIMEOUT_PARTS),
     };
     let places = partitions.iter().map(|at| (at.clone(), place)).collect();
+    let mut results = cluster.list_offsets(places, isolation, deadline).await;
+    // A new partition or a new leader can take long, but a disk does not recover by itself.
+    let can_recover = |error: &client::Error| {
+        error.is_retriable() && error.code() != Some(ErrorCode::KAFKA_STORAGE_ERROR)
+    };
+    let late = (results.iter()).filter(|(_, result)| result.as_ref().is_err_and(can_recover));
+    let late = BTreeMap::from_iter(late.map(|(at, _)| (at.clone(), place)));
+    if matches!(wait, Wait::Part) && !late.is_empty() {
+        let retry = |until| cluster.list_offsets(late, isolation, until);
+        let mut retried = connect::retry_to_the_end(retry).await.unwrap_or_default();
+        // The error of the first try says at least as much as a timeout.
+        retried.retain(|_, result| !matches!(result, Err(client::Error::Timeout { .. })));
+        results.extend(retried);
+    }
     let (mut found, mut errors) = (BTreeMap::new(), BTreeMap::new());
-    for (at, result) in cluster.list_offsets(places, isolation, deadline).await {
+    for (at, result) in results {
         match result {
             Ok(offset) => drop(found.insert(at, offset)),
             Err(error) => drop(errors.insert(at, error)),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::commands::simulator;
 use crate::commands::{
     acl, backup, bench, check, cluster, compat, config, consume, doctor, explain, format, group,
-    log, produce, quota, serve, top, topic, txn, user, version,
+    log, produce, profile, quota, serve, top, topic, txn, user, version,
 };
 use crate::output::Shape;
 
@@ -37,6 +37,9 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["txn", "producers" | "hanging"] => Vec::<txn::ProducerRow>::shape(),
         ["txn", "abort"] => Vec::<txn::Aborted>::shape(),
         ["top"] => top::Activity::shape(),
+        ["profile", "list"] => Vec::<profile::Profile>::shape(),
+        ["profile", "print"] => profile::Profile::shape(),
+        ["profile", _] => profile::Current::shape(),
         ["produce"] => produce::Produced::shape(),
         ["consume"] => consume::PrintedRecord::shape(),
         ["cluster", "info"] => cluster::ClusterInfo::shape(),

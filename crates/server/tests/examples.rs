@@ -43,6 +43,8 @@ done";
 /// Files in the directory in which the examples run. The data directory `data` is there, too.
 const FILES: &str = "
 printf 'num.partitions=3\\n' > server.properties
+printf 'bootstrap.servers=127.0.0.1:1\\n' > client.properties
+ottla profile create dev --from client.properties
 printf 'k\\tv\\n' > orders.tsv
 printf 'an order\\n' > order.txt
 echo '{\"process\": \"a\", \"type\": \"ok\"}' > history.jsonl

@@ -8,6 +8,10 @@
 )]
 
 mod common;
+#[path = "habits/files.rs"]
+mod files;
+#[path = "habits/profiles.rs"]
+mod profiles;
 
 use std::process::{Command, Stdio};
 

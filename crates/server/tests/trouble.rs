@@ -62,6 +62,36 @@ fn with_broken_partitions(count: usize) -> Node {
     })
 }
 
+/// A new partition or a new leader can take most of the timeout.
+#[test]
+fn a_partition_that_answers_late_is_waited_for() {
+    let nodes = Node::start_three();
+    nodes
+        .ask(&["topic", "create", "t", "-p", "3", "-r", "1"])
+        .expect(0);
+    let signal = |name: &str| {
+        let pid = nodes.ready["nodes"][2]["pid"].to_string();
+        assert!(
+            Command::new("kill")
+                .args([name, &pid])
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    signal("-STOP");
+    let offsets = std::thread::scope(|scope| {
+        let args = ["topic", "offsets", "t", "--output", "json"];
+        let nodes = &nodes;
+        let asking = scope.spawn(move || ask_for(nodes, "60s", &args));
+        // This is longer than the first try, which has a fifth of the timeout.
+        std::thread::sleep(std::time::Duration::from_secs(15));
+        signal("-CONT");
+        asking.join().unwrap()
+    });
+    assert_eq!(offsets.json().as_array().unwrap().len(), 3);
+}
+
 #[test]
 fn one_broken_partition_does_not_affect_others() {
     const WHY: &str = "KAFKA_STORAGE_ERROR";

@@ -14,6 +14,7 @@ pub(crate) mod format;
 pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod produce;
+pub(crate) mod profile;
 pub(crate) mod quota;
 pub(crate) mod serve;
 pub(crate) mod shell;

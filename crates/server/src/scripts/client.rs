@@ -15,9 +15,13 @@ use crate::{connect, settings};
 
 #[derive(Debug, Args)]
 pub(super) struct Brokers {
-    /// Some brokers of the cluster.
-    #[arg(long, value_name = "HOST:PORT,...")]
-    pub bootstrap_server: String,
+    /// Some brokers of the cluster [default: bootstrap.servers of --command-config].
+    #[arg(
+        long,
+        value_name = "HOST:PORT,...",
+        required_unless_present = "command_config"
+    )]
+    pub bootstrap_server: Option<String>,
     /// File with settings of the client, such as those for TLS and SASL.
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
@@ -26,7 +30,7 @@ pub(super) struct Brokers {
 impl Brokers {
     pub fn config(&self) -> Result<Config> {
         let mut settings = Settings::read(self.command_config.as_deref(), &[])?;
-        settings.set("bootstrap.servers", Some(&self.bootstrap_server));
+        settings.set("bootstrap.servers", self.bootstrap_server.as_ref());
         settings.config("adminclient-1")
     }
 
@@ -51,7 +55,7 @@ pub(super) struct Nodes {
     #[arg(
         long,
         value_name = "HOST:PORT,...",
-        required_unless_present = "bootstrap_controller"
+        required_unless_present_any = ["bootstrap_controller", "command_config"]
     )]
     pub bootstrap_server: Option<String>,
     /// Some controllers of the cluster.
@@ -71,10 +75,7 @@ impl Nodes {
     pub fn ask<T>(&self, script: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> Result<T>) -> Result<T> {
         let bootstrap = self.bootstrap_server.as_ref();
         let brokers = Brokers {
-            bootstrap_server: bootstrap
-                .or(self.bootstrap_controller.as_ref())
-                .cloned()
-                .unwrap_or_default(),
+            bootstrap_server: bootstrap.or(self.bootstrap_controller.as_ref()).cloned(),
             command_config: self.command_config.clone(),
         };
         brokers.ask(async |admin| {
@@ -185,7 +186,10 @@ impl Settings {
         if self.given.iter().any(|given| given == key) {
             return Err(usage(format!("Ottla does not support the property {key}")));
         }
-        tell!("WARN Ottla ignores the property {key}");
+        match connect::target::shown_key(key, &self.values[key]) {
+            shown if shown == key => tell!("WARN Ottla ignores the property {key}"),
+            hidden => tell!("WARN Ottla ignores {hidden}"),
+        }
         Ok(())
     }
 

@@ -184,7 +184,7 @@ impl ConsoleConsumer {
                 "--partition reads without a group, but the property group.id is set",
             ));
         }
-        settings.set("bootstrap.servers", Some(&self.brokers.bootstrap_server));
+        settings.set("bootstrap.servers", self.brokers.bootstrap_server.as_ref());
         settings.set("isolation.level", self.isolation_level.as_ref());
         Ok(settings)
     }

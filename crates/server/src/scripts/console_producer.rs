@@ -165,7 +165,7 @@ impl ConsoleProducer {
                 "this script has no transactions: use `ottla produce --txn`",
             ));
         }
-        settings.set("bootstrap.servers", Some(&self.brokers.bootstrap_server));
+        settings.set("bootstrap.servers", self.brokers.bootstrap_server.as_ref());
         settings.set("compression.type", self.compression_codec.as_ref());
         settings.set("batch.size", self.batch_size);
         settings.set("linger.ms", self.timeout);

@@ -84,7 +84,7 @@ impl Script for ConsumerPerfTest {
             .as_deref()
             .or(self.consumer_config.as_deref());
         let mut settings = Settings::read(file, &self.command_property)?;
-        settings.set("bootstrap.servers", Some(&self.brokers.bootstrap_server));
+        settings.set("bootstrap.servers", self.brokers.bootstrap_server.as_ref());
         settings.set(
             "group.id",
             Some(

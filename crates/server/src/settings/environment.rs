@@ -30,6 +30,7 @@ const OPTIONS: &[&str] = &[
     "OTTLA_LOG",
     "OTTLA_LOG_FORMAT",
     "OTTLA_BOOTSTRAP",
+    "OTTLA_PROFILE",
     images::ROOT,
 ];
 /// The images take an empty variable for these keys as unset.

@@ -102,6 +102,9 @@ fn without_settings(mut command: Command) -> Command {
             command.env_remove(name);
         }
     }
+    // The profiles of the person who runs the tests are neither read nor changed.
+    command.env_remove("XDG_CONFIG_HOME");
+    command.env("HOME", Path::new(env!("CARGO_TARGET_TMPDIR")).join("home"));
     command.env("TZ", "UTC");
     command
 }

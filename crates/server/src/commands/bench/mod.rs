@@ -90,11 +90,16 @@ fn measure<W: Workload>(connect: &Connect, workload: &W, output: Output) -> Resu
     let (report, ended) = connect.stream_with_signals(
         env_tokio::Workers::Caller,
         async |env, options, signals| {
+            let address = |(host, port): &(String, u16)| match host.contains(':') {
+                true => format!("[{host}]:{port}"),
+                false => format!("{host}:{port}"),
+            };
+            let bootstrap = Vec::from_iter(options.bootstrap.iter().map(address)).join(",");
             let mut admin = Admin::new(&env, options);
             let topic = target::choose(&mut admin, common, workload.partitions()).await?;
             let measure = async {
                 let target = Rc::new(Target::find(&mut admin, &topic).await?);
-                let mut run = Run::new(W::NAME, &connect.bootstrap, target, common, signals);
+                let mut run = Run::new(W::NAME, &bootstrap, target, common, signals);
                 let ended = workload.measure(&mut run).await;
                 anyhow::Ok((run.report(&ended), ended))
             };

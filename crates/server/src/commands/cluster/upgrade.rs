@@ -44,6 +44,8 @@ pub(super) async fn run(
     output: Output,
     deadline: &Deadline,
 ) -> Result<Exit> {
+    // This waits for a broker, which `api_versions` does not.
+    admin.describe_cluster(false).await.map_err(failed)?;
     let versions = admin.api_versions().await.map_err(failed)?;
     let now = |name: &str| versions.features().get(name).copied().unwrap_or(0);
     let mut levels: Vec<_> = broker::FEATURES

@@ -39,7 +39,7 @@ pub(super) struct Steps {
 
 pub(super) fn run(args: &Steps) -> Result<Checks> {
     let mut connect = args.connect.clone();
-    connect.bootstrap = args.address.clone().unwrap_or(connect.bootstrap);
+    connect.target.bootstrap = args.address.clone().or(connect.target.bootstrap);
     connect.stream(async |env, options| Ok(steps(&env, &options).await))
 }
 
