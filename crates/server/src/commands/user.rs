@@ -234,7 +234,9 @@ pub(crate) fn read_password(path: &Path) -> Result<Secret> {
     };
     let what = || format!("cannot read the password from {}", path.display());
     let text = text::decode(&bytes.with_context(what)?).with_context(what)?;
-    let password = text.trim_end_matches('\n');
+    // Blank lines at the end are left out. Spaces in the line of the password are a part of it.
+    let end = text.trim_end().len();
+    let password = &text[..text[end..].find('\n').map_or(text.len(), |at| end + at)];
     if password.is_empty() {
         return Err(Failure::usage("the password is empty").into());
     }

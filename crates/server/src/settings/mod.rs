@@ -322,7 +322,7 @@ fn read_entries(path: &Path) -> Result<Vec<Entry>> {
         .with_context(|| format!("cannot read the configuration file {}", path.display()))?;
     let is_toml = path
         .extension()
-        .is_some_and(|extension| extension == "toml");
+        .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
     let parse = || match is_toml {
         true => toml_file::parse(&text::decode(&bytes)?),
         false => Ok(properties::parse(&text::decode_properties(&bytes)?)?),

@@ -125,6 +125,8 @@ fn plans_of_scripts_in_each_encoding() {
     }
     write(&dir, "plan", "orders,0,0\npayments,0,\"1,200\"\n");
     assert_error(&script(&node, dir.path(), reset), 1, &["line 2", "1,200"]);
+    write(&dir, "plan", "orders,0,0\nTotal,1,0\n");
+    assert_error(&script(&node, dir.path(), reset), 1, &["Total-1"]);
     let delete = "./kafka-delete-records.sh --bootstrap-server $AT --offset-json-file plan";
     for bytes in
         saved("{\"partitions\":\n[{\"topic\": \"payments\", \"partition\": 0, \"offset\": 1}]}\n")

@@ -10,7 +10,7 @@ use crate::files::node_with_password;
 fn ottla(home: &TempDir, line: &str) -> Ran {
     let words = Vec::from_iter(line.split(' '));
     let (variables, args) = words.split_at(words.iter().position(|it| !it.contains('=')).unwrap());
-    run_with(args, b"\xef\xbb\xbfs3cret\\\r\n", |command| {
+    run_with(args, b"\xef\xbb\xbfs3cret\\\r\n \r\n", |command| {
         command.env("HOME", home.path()).current_dir(home.path());
         command.envs(variables.iter().filter_map(|it| it.split_once('=')));
     })

@@ -10,6 +10,7 @@ use client::{
 };
 use env_tokio::TokioEnv;
 use jiff::{Span, SpanRelativeTo, Timestamp};
+use types::ErrorCode;
 
 use super::{ConsumerGroups, is_missing, offsets_file, print_table};
 use crate::output::tell;
@@ -162,12 +163,26 @@ impl Reset {
         }
         let mut missing = Vec::new();
         for of_topic in partitions.chunk_by(|a, b| a.topic == b.topic) {
-            let known = topic(admin, &of_topic[0].topic).await?.partitions;
+            let known = match topic(admin, &of_topic[0].topic).await {
+                Err(error)
+                    if planned.is_some()
+                        && error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
+                {
+                    BTreeMap::new()
+                }
+                found => found?.partitions,
+            };
             missing.extend(
                 of_topic
                     .iter()
                     .filter(|at| !known.contains_key(&at.partition)),
             );
+        }
+        if planned.is_some() && !missing.is_empty() {
+            let missing = joined(missing, ",");
+            return Err(usage(format!(
+                "--from-file names partitions that do not exist: {missing}"
+            )));
         }
         if !missing.is_empty() {
             let prefix = ConsumerGroups::FAILURE_PREFIX.unwrap_or_default();
