@@ -1,6 +1,7 @@
 """Starts nodes from the variables and mounts of Compose files for Apache's, Confluent's and Bitnami's images."""
 
 import contextlib
+import json
 
 from process import Node, read_back
 from support.broker import binary
@@ -58,3 +59,41 @@ def bitnami(site):
         read_back(site, {})
         login("guest", PLAIN, "PLAIN")
         site.run("ottla topic create forbidden --timeout 60s", "TOPIC_AUTHORIZATION_FAILED", 5)
+
+
+def apache(site):
+    """Voters without a cluster id take TLS from the folder of secrets, users from a JAAS file, and a mounted file."""
+    site.run(
+        """mkdir -p etc/kafka/secrets mnt/shared/config; cd etc/kafka/secrets; umask 077; echo of-the-store > password
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout key -out trusted
+        openssl pkcs12 -export -inkey key -in trusted -passout file:password -out node.jks"""
+    )
+    secrets = site.folder / "etc/kafka/secrets"
+    login = f'{PLAIN} required username="admin" password="secret"'
+    site.write(secrets / "jaas.conf", f'KafkaServer {{ {login} user_admin="secret"; }};')
+    site.write("mnt/shared/config/server.properties", "sasl.enabled.mechanisms=PLAIN", "process.roles=broker")
+    site.write(
+        "client.properties",
+        f"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config={login};",
+        f"ssl.truststore.location={secrets}/trusted",
+    )
+    common = {
+        "KAFKA_PROCESS_ROLES": "broker,controller",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:9095,2@localhost:9096,3@localhost:9097",
+        "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
+        "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        "KAFKA_SSL_KEYSTORE_FILENAME": "node.jks",
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS": "password",
+        "KAFKA_SSL_KEY_CREDENTIALS": "password",
+        "KAFKA_SSL_TRUSTSTORE_FILENAME": "trusted",
+        "KAFKA_OPTS": f"-Djava.security.auth.login.config={secrets}/jaas.conf",
+    }
+    listeners = "SASL_SSL://localhost:909{},CONTROLLER://localhost:909{}"
+    services = [common | {"KAFKA_NODE_ID": str(n), "KAFKA_LISTENERS": listeners.format(n, n + 4)} for n in (1, 2, 3)]
+    site.env |= {"OTTLA_BOOTSTRAP": site.ports("localhost:9092"), "OTTLA_COMMAND_CONFIG": "client.properties"}
+    with containers(site, *services):
+        site.eventually("ottla cluster nodes --output jsonl | wc -l", "3")
+        read_back(site, {})
+        [partition] = json.loads(site.run("ottla cluster partitions list greetings --output json"))
+        assert sorted(partition["in_sync"]) == [1, 2, 3], partition

@@ -12,7 +12,7 @@ from pathlib import Path
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "security")]
 from chart import chart  # noqa: E402
 from compose import compose_one_node, compose_three_nodes  # noqa: E402
-from images import bitnami  # noqa: E402
+from images import apache, bitnami  # noqa: E402
 from process import STRICT, Node, read_back  # noqa: E402
 from run import Missing  # noqa: E402
 from sandbox import Site  # noqa: E402
@@ -117,7 +117,7 @@ def main():
         return results.close()
     shutil.rmtree(OUT, ignore_errors=True)
     subprocess.run(["cargo", "xtask", "dist", "--binary", binary(), "--out", OUT], cwd=ROOT, check=True)
-    for test in archive, package, image, compose_one_node, compose_three_nodes, bitnami, chart, training:
+    for test in archive, package, image, compose_one_node, compose_three_nodes, apache, bitnami, chart, training:
         try:
             with Site(test.__name__) as site:
                 (site.folder / "out").symlink_to(OUT)
