@@ -40,7 +40,7 @@ const ALONE: &str = "each_planted_bug_shows";
 const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,\
     GRP-02,JRN-floor,OTT-i,OWN-b100176/b,OWN-moving-start/b,REP-01,REP-06,REP-15,\
     REP-ahead/b,REP-ahead/g,SEC-f,\
-    SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max";
+    SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max,WIR-trusted-header";
 
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
 const SCENARIO_BUGS: &[(&str, &str)] = &[
