@@ -12,6 +12,7 @@ use crate::{Connector, Jaas, Properties};
 /// The starts of settings of Java's clients that protect nothing by themselves. Usual files have them.
 const HARMLESS: &[&str] = &[
     "ssl.cipher.suites",
+    "ssl.client.auth",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
     "ssl.key.password",

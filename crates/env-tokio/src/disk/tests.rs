@@ -1,6 +1,7 @@
 //! Tests for this implementation only. The tests for all disks are in `env::contract`.
 
 use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
 
 use bytes::Bytes;
 use env::{AlignedBuf, Allocation, File, SyncKind};
