@@ -35,7 +35,7 @@ pub mod findings;
 pub mod flight;
 pub mod monitor;
 pub mod node;
-pub mod process;
+pub mod program;
 
 mod decompressors;
 mod fair_semaphore;

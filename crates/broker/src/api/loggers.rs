@@ -12,7 +12,7 @@ use tracing::level_filters::LevelFilter;
 use types::ErrorCode;
 
 use crate::context::Context;
-use crate::process::ROOT_LOGGER;
+use crate::program::ROOT_LOGGER;
 
 /// Kafka's `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE: i8 = 6;

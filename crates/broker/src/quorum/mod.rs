@@ -113,7 +113,7 @@ pub(crate) struct QuorumParts<E: Env> {
     pub random: ChaCha8Rng,
     /// Notified when the disk is full.
     pub ran_out: Arc<Notify>,
-    /// See [`crate::process::Process::has_file`].
+    /// See [`crate::program::Process::has_file`].
     pub has_file: bool,
 }
 

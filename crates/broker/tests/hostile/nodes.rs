@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker::monitor::Monitor;
-use broker::process::Process;
+use broker::program::Process;
 use broker::{BrokerConfig, ClusterConfig, ListenerConfig, Node};
 use env::{Disk, Env, File, OpenOptions};
 use protocol::create_topics_request::CreatableTopic;

@@ -127,7 +127,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         std::fs::create_dir_all(&data)
             .map_err(StorageError::io(&data))
             .map_err(|error| Failure::storage("cannot create the data directory", error))?;
-        let process = broker::process::Process {
+        let process = broker::program::Process {
             has_file: true,
             log_levels: logging::levels(),
         };

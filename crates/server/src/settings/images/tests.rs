@@ -1,3 +1,5 @@
+//! Settings from the variables and mounts of container images.
+
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use broker::BrokerConfig;
