@@ -1,10 +1,10 @@
 //! Decides which cluster a command connects to, and with which credentials.
 //!
-//! The address is the first of: `--bootstrap`, `OTTLA_BOOTSTRAP`, the named profile, the client file, the current
+//! The address is the first of: `--bootstrap`, `OTTLA_BOOTSTRAP`, `--profile`, the client file, the current
 //! profile, localhost. The security settings are those of the client file, or else those of the profile.
 //!
 //! `--profile` hides the variables. An address hides the current profile, so that its password is not sent to another
-//! cluster.
+//! cluster. `OTTLA_PROFILE` names the current profile of one shell.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ impl Target {
             bootstrap,
             command_config,
             profile,
-        } = self.with_variables()?;
+        } = self.with_variables();
         let file = command_config
             .as_deref()
             .map(ClientFile::read)
@@ -99,18 +99,18 @@ impl Target {
         Ok(options)
     }
 
-    fn with_variables(&self) -> Result<Target> {
+    fn with_variables(&self) -> Target {
         if self.profile.is_some() {
-            return Ok(self.clone());
+            return self.clone();
         }
         let bootstrap =
             std::env::var_os(BOOTSTRAP_VARIABLE).map(|it| it.to_string_lossy().into_owned());
         let file = std::env::var_os(CONFIG_VARIABLE).filter(|it| !it.is_empty());
-        Ok(Target {
+        Target {
             bootstrap: self.bootstrap.clone().or(bootstrap),
             command_config: self.command_config.clone().or(file.map(PathBuf::from)),
-            profile: profile_of_variable()?,
-        })
+            profile: None,
+        }
     }
 }
 
@@ -130,6 +130,9 @@ pub(crate) fn variables_in_use() -> impl Iterator<Item = &'static str> {
 }
 
 fn current_profile() -> Result<Option<ClientFile>> {
+    if let Some(name) = profile_of_variable()? {
+        return Profiles::of_user()?.read(&name).map(Some);
+    }
     let Ok(profiles) = Profiles::of_user() else {
         return Ok(None);
     };

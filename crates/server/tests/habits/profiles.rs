@@ -41,6 +41,7 @@ fn options_come_before_variables_files_and_the_current_profile() {
     check("--command-config one", "one");
     check("OTTLA_COMMAND_CONFIG=one", "one");
     check("OTTLA_PROFILE=one", "one");
+    check("OTTLA_PROFILE=two --command-config one", "one");
     check(&format!("OTTLA_BOOTSTRAP={at_one}"), "one");
     check(
         &format!("OTTLA_BOOTSTRAP={at_two} --command-config one"),
@@ -73,11 +74,9 @@ fn a_password_stays_private_and_goes_only_to_its_cluster() {
     )
     .expect(0);
     ottla(&home, "topic list --timeout 60s").expect(0);
-    ottla(
-        &home,
-        &format!("topic describe open --timeout 60s -b {}", other.bootstrap),
-    )
-    .expect(0);
+    let describe = format!("topic describe open --timeout 60s -b {}", other.bootstrap);
+    ottla(&home, &describe).expect(0);
+    ottla(&home, &format!("OTTLA_PROFILE=prod {describe}")).expect(0);
     for line in [
         "print",
         "print --output json",
