@@ -95,8 +95,9 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("SHR-stopping", "sim/seeds/950223b.toml"),
 ];
 
-/// The program for the tests with other clients.
-const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
+/// The program for the tests with other clients. Optimizing its last crate takes half of the build.
+const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features \
+    --config profile.release.package.ottla-server.opt-level=1";
 
 /// Cargo reads the compiler flags from the folder in which it runs.
 const GUEST: &str = "sim/guest";
