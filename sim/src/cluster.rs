@@ -3,14 +3,15 @@
 use broker::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, Roles};
 use env::OpenMode;
 use types::BrokerId;
-use world::{Damage, Profile};
+use world::objects::BucketProfile;
+use world::{Damage, Profile, World};
 
 use crate::faults::ambush::Cue;
 use crate::faults::kinds::{DiskFull, StallDisk};
 use crate::faults::{Fault, Planned, Target};
 use crate::history::Redundancy;
 use crate::oracles::elections::deposed_max;
-use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
+use crate::scenario::{Bucket, Cluster, Operation, Role, Scenario, node_id};
 
 const MS: u64 = 1_000_000;
 /// The cluster id in the nodes' settings, if they have one.
@@ -183,6 +184,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         listeners: listeners.into_iter().map(listener).collect(),
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
         log_dir: LOG_DIRS[0].into(),
+        objects: None,
         features: if cluster.begins_old {
             &broker::FEATURES[..1]
         } else {
@@ -222,6 +224,18 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         },
         static_configs: cluster.configs.clone(),
     }
+}
+
+pub(crate) fn bucket_profile(world: &World, bucket: &Bucket) -> BucketProfile {
+    let mut profile = match bucket.faults {
+        true => BucketProfile::swarm(&mut world.stream("bucket profile", 0)),
+        false => BucketProfile::calm(),
+    };
+    profile.latency_ns = bucket.latency_ms.max(1) * MS;
+    // A write that is on its way when the faults end must arrive in time for the last sweep.
+    profile.delay_ns_max = profile.delay_ns_max.min(8_000 * MS).max(profile.latency_ns);
+    profile.page_objects_max = profile.page_objects_max.max(10);
+    profile
 }
 
 /// The settings of the simulated environment, with the faults that the scenario allows.

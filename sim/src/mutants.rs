@@ -4,6 +4,7 @@
 //! The names are those of the catalogue of historic bugs; `mutant!("…")` marks the spot. A test compares
 //! the list with the sources.
 
+mod objects;
 mod own;
 mod protocols;
 mod storage;
@@ -43,7 +44,7 @@ const fn bug(
 
 /// Every planted bug, sorted by name.
 pub static MUTANTS: LazyLock<Vec<Mutant>> = LazyLock::new(|| {
-    let mut all = [own::BUGS, protocols::BUGS, storage::BUGS].concat();
+    let mut all = [objects::BUGS, own::BUGS, protocols::BUGS, storage::BUGS].concat();
     all.sort_unstable_by_key(|bug| bug.name);
     all
 });

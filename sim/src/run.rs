@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use types::coverage::{self, Point};
+use world::objects::Bucket;
 use world::seed::Draw;
 use world::{Failure, Fingerprint, TraceOptions, World};
 
-use crate::cluster::{broker_config, profile, redundancy};
+use crate::cluster::{broker_config, bucket_profile, profile, redundancy};
 use crate::faults;
 use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
+use crate::oracles::bucket::Tiers;
 use crate::oracles::elections::deposed_max;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
 use crate::panics::{self, Uncaught};
@@ -23,6 +25,8 @@ use crate::workloads::start::{add_auditor, add_clients};
 const MS: u64 = 1_000_000;
 /// How much simulated time passes between two checks for violations.
 const SLICE_MS: u64 = 50;
+/// The bucket is checked after each so many of them.
+const BUCKET_CHECK_SLICES: u64 = 6;
 /// The shortest time that clients get to finish, unless something that they need is damaged.
 const DRAIN_MS: u64 = 120_000;
 /// How long [`run_impatiently`] gives them.
@@ -192,6 +196,10 @@ fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Si
     let cluster = &scenario.cluster;
     history.lock().redundancy = redundancy(scenario);
     history.lock().elections.deposed_max = deposed_max(scenario);
+    if let Some(spec) = &scenario.bucket {
+        let bucket = Bucket::new(world, 0, bucket_profile(world, spec));
+        history.lock().tiers = Some(Tiers::new(bucket));
+    }
     let mut servers = Vec::new();
     for index in 0..cluster.nodes.len() {
         let server = Server::add(world, broker_config(scenario, index), history);
@@ -269,6 +277,11 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     let check_ms = scenario.cluster.number("log.retention.check.interval.ms");
     if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
         await_deletions(world, &site, "V21", files::outdated_segments)?;
+    }
+    if scenario.bucket.is_some() {
+        await_deletions(world, &site, "O8", |_, site| {
+            site.history.lock().bucket_backlog()
+        })?;
     }
     end(world, scenario, &site)?;
     let auditor = add_auditor(world, scenario, history);
@@ -389,6 +402,9 @@ fn turn(
     while world.now_ns() < until && !done(history) {
         let slice = (until - world.now_ns()).min(SLICE_MS * MS);
         world.run_for(Duration::from_nanos(slice))?;
+        if (world.now_ns() / (SLICE_MS * MS)).is_multiple_of(BUCKET_CHECK_SLICES) {
+            history.lock().check_bucket();
+        }
         if history
             .lock()
             .expected

@@ -74,9 +74,25 @@ pub struct Scenario {
     pub queue: Option<crate::workloads::queue::Queue>,
     /// With these, everybody has to log in, and ACLs and quotas count.
     pub tenants: Option<crate::workloads::tenants::Tenants>,
+    /// With it, the topics of the pipeline and the queue are tiered, unless they are compacted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<Bucket>,
     /// The planned faults.
     #[serde(default)]
     pub faults: Vec<Planned>,
+}
+
+/// The setting that makes a topic tiered.
+pub const TIERED: &str = "remote.storage.enable";
+
+/// The bucket that the nodes share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Bucket {
+    /// The usual time of a request.
+    pub latency_ms: u64,
+    /// Whether requests are slow, fail, take effect late, or return damaged bytes. The schedule decides how often.
+    pub faults: bool,
 }
 
 /// What happens to each node before everything is read back.

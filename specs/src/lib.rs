@@ -22,6 +22,7 @@ mod scenario;
 mod shares;
 mod single;
 mod stable_offset;
+mod sweeps;
 mod transactions;
 mod writes;
 

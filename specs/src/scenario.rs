@@ -7,7 +7,7 @@ use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
 use crate::{
-    compaction, groups, lone_voter, quorum, replication, shares, single, stable_offset,
+    compaction, groups, lone_voter, quorum, replication, shares, single, stable_offset, sweeps,
     transactions, writes,
 };
 
@@ -34,6 +34,7 @@ impl Scenario {
             shares::scenarios::all(),
             compaction::scenarios(),
             writes::scenarios(),
+            sweeps::scenarios(),
         ];
         models.into_iter().flatten().collect()
     }

@@ -19,6 +19,8 @@ use records::{Batch, Batches};
 use types::{ErrorCode, Uuid};
 
 const FETCH_BYTES: i32 = 4 << 20;
+/// How long a fetch waits for records that the leader must get from its bucket.
+const DOWNLOAD_MS: i32 = 500;
 
 /// Reads committed batches from `offset` on. The leader says if the batch before it no longer has `last_epoch`. An
 /// answer without records is an error below the offset `expected_end`.
@@ -30,6 +32,12 @@ pub(super) async fn fetch(
 ) -> Result<PartitionData> {
     let request = FetchRequest {
         max_bytes: FETCH_BYTES,
+        min_bytes: 1,
+        max_wait_ms: if offset < expected_end {
+            DOWNLOAD_MS
+        } else {
+            0
+        },
         isolation_level: Isolation::ReadCommitted as i8,
         topics: vec![FetchTopic {
             topic: at.topic.clone(),

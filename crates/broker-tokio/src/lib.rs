@@ -52,6 +52,17 @@ pub fn recover_quorum<'a>(
     Box::pin(broker::recover_quorum(env, log_dir, node_id, execute))
 }
 
+/// Runs [`broker::found_quorum`].
+#[inline(never)]
+pub fn found_quorum<'a>(
+    env: &'a TokioEnv,
+    log_dir: &'a Path,
+    node_id: BrokerId,
+    image: metadata::Image,
+) -> LocalBoxFuture<'a, Result<(), QuorumError>> {
+    Box::pin(broker::found_quorum(env, log_dir, node_id, image))
+}
+
 impl Node for broker::Node<TokioEnv> {
     fn ports(&self) -> &[u16] {
         broker::Node::ports(self)

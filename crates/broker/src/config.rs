@@ -183,6 +183,8 @@ pub struct BrokerConfig {
     pub features: &'static [metadata::features::SupportedFeature],
     /// Sees each step of the replicas. Only the simulator has one.
     pub observer: Option<std::sync::Arc<dyn crate::StepObserver>>,
+    /// The bucket for tiered topics (`ottla.objects.url`).
+    pub objects: Option<std::sync::Arc<dyn env::ObjectStore>>,
     /// The first of `log.dirs`. It has the metadata log and the identity of the node.
     pub log_dir: PathBuf,
     /// The rest of `log.dirs`.

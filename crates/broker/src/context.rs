@@ -58,6 +58,7 @@ impl<E: Env> Context<E> {
             reader: reader.clone(),
             coordinators: coordinators.clone(),
             searches: admission.searches.clone(),
+            tiered_searches: admission.tiered_searches.clone(),
             stopping: stopping.clone(),
             shares: Arc::default(),
             dead_letters: DeadLetterSender::new(&env, &config.security.to_brokers),

@@ -24,6 +24,7 @@ pub mod doctor;
 pub mod explain;
 pub mod group;
 pub mod log;
+pub mod objects;
 pub mod produce;
 pub mod profile;
 pub mod quota;

@@ -108,6 +108,7 @@ impl Controller {
         if !request.validate_only {
             draft.extend(decided.into_records());
             self.follow_settings(draft);
+            self.follow_tiering(draft);
         }
         let answer = |(resource, outcome): (&IncrementalResource, _)| {
             let (error_code, error_message) = fields(outcome);
@@ -137,6 +138,7 @@ impl Controller {
         if !request.validate_only {
             draft.extend(decided.into_records());
             self.follow_settings(draft);
+            self.follow_tiering(draft);
         }
         let answer = |(resource, outcome): (&FullResource, _)| {
             let (error_code, error_message) = fields(outcome);
@@ -313,10 +315,12 @@ impl Controller {
                     ));
                 }
                 crate::share_state::check(&target.name, &then)?;
+                self.check_tiering(&target.name, &then)?;
             }
             ResourceType::Broker => {
                 validate::broker(&then, target.name.is_empty())?;
                 self.check_agreed_keys(target, &then)?;
+                self.check_tiering_defaults(&then)?;
                 // A stored value must not stand in the way of other changes.
                 let mut new = then.iter().filter(|(name, it)| now.get(*name) != Some(it));
                 if let Some(why) = new.find_map(|(name, it)| runtime::refusal(name, it)) {

@@ -1,4 +1,4 @@
-//! AlterPartition (key 56): a leader changes its ISR, or a replica reports how its log is.
+//! AlterPartition (key 56): a leader changes its ISR or its head in the bucket, or a replica reports how its log is.
 
 use metadata::PartitionRegistration;
 use metadata::topic::numbers;
@@ -13,6 +13,7 @@ use crate::decided::RECORDS_MAX;
 use crate::draft::Draft;
 use crate::partition::IsrRequest;
 use crate::reports::Reports;
+use crate::tiering::change_head;
 
 impl Controller {
     pub(crate) fn alter_partition(
@@ -37,6 +38,9 @@ impl Controller {
         for topic in &request.topics {
             let partitions = topic.partitions.iter().map(|asked| {
                 let (topic_id, index) = (topic.topic_id, asked.partition_index);
+                if !asked.ottla_head.is_empty() {
+                    return answer(index, change_head(draft, sender, topic_id, asked));
+                }
                 let Some(report) = report_in(asked) else {
                     return answer(index, alter_isr(draft, sender, topic_id, asked));
                 };

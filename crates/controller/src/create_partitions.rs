@@ -51,6 +51,7 @@ impl Controller {
         }
         if !request.validate_only {
             draft.extend(decided.into_records());
+            self.follow_tiering(draft);
         }
         CreatePartitionsResponse {
             throttle_time_ms: 0,

@@ -67,6 +67,7 @@ impl Controller {
             }
             if !request.validate_only {
                 draft.extend(decided.into_records());
+                self.follow_tiering(draft);
             }
         }
         for name in &duplicates {
@@ -104,6 +105,7 @@ impl Controller {
         self.check_new_name(&topic.name)?;
         let mut configs = new_configs(&topic.configs)?;
         validate::topic(&self.image.layers(), &configs)?;
+        self.check_tiering(&topic.name, &configs)?;
         crate::share_state::complete(&topic.name, &mut configs)?;
         let topic_id = ids.next();
         let partitions = if topic.assignments.is_empty() {

@@ -104,7 +104,7 @@ impl Draft {
         }
     }
 
-    fn find(
+    pub fn find(
         &self,
         topic_id: Uuid,
         index: i32,

@@ -57,6 +57,7 @@ mod sessions;
 mod settings;
 mod share_state;
 mod stalls;
+mod tiering;
 mod unreachable;
 mod unregister_broker;
 mod update_features;
@@ -326,7 +327,10 @@ impl StateMachine for Controller {
         }
         let mut draft = Draft::new(&image);
         if image.features().is_empty() {
-            for feature in self.features {
+            // A cluster that never has a tiered topic can do without its bucket again.
+            let is_for_all =
+                |it: &&features::SupportedFeature| it.name != features::OBJECTS_VERSION;
+            for feature in self.features.iter().filter(is_for_all) {
                 let record = FeatureLevelRecord {
                     name: Str::from_static(feature.name),
                     feature_level: feature.level_max,

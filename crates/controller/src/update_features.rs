@@ -125,7 +125,7 @@ impl Controller {
         }
     }
 
-    fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
+    pub(crate) fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
         let brokers = self
             .image
             .brokers()

@@ -80,6 +80,11 @@ impl Image {
                 self.next_producer_id = r.next_producer_id;
                 Ok(())
             }
+            MetadataRecord::OttlaBucketRecord(r) => {
+                self.set_spaces(r);
+                Ok(())
+            }
+            MetadataRecord::OttlaHeadRecord(r) => self.set_head(r),
             MetadataRecord::NoOpRecord(_) => Ok(()),
             other => match self.security.apply(other) {
                 Err(ImageError::Unsupported { .. }) if types::mutant!("CTL-12") => Ok(()),
@@ -181,7 +186,12 @@ impl Image {
         Ok(())
     }
 
-    fn insert_partition(&mut self, topic: Uuid, index: i32, partition: PartitionRegistration) {
+    pub(crate) fn insert_partition(
+        &mut self,
+        topic: Uuid,
+        index: i32,
+        partition: PartitionRegistration,
+    ) {
         let name = self.topic_names.get(&topic).expect("the topic was found");
         let topic = self.topics.get_mut(name).expect("the topic was found");
         let partitions = &mut Arc::make_mut(topic).partitions;
@@ -194,7 +204,7 @@ impl Image {
     fn set_partition(&mut self, record: &PartitionRecord) -> Result<(), ImageError> {
         let (topic_id, index) = (record.topic_id, record.partition_id);
         let what = || format!("partition {topic_id}:{index}");
-        let new = PartitionRegistration::from_record(record)
+        let mut new = PartitionRegistration::from_record(record)
             .map_err(|why| ImageError::Invalid { what: what(), why })?;
         let topic = self.topic_by_id(topic_id);
         let topic = topic.ok_or_else(|| ImageError::Missing { what: what() })?;
@@ -209,7 +219,7 @@ impl Image {
                 let why = "its number is negative".into();
                 return Err(ImageError::Invalid { what: what(), why });
             }
-            _ => {}
+            old => new.head = old.and_then(|it| it.head.clone()),
         }
         self.insert_partition(topic_id, index, new);
         Ok(())

@@ -21,6 +21,10 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// Level 2 tells producers to use a new epoch for each transaction (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
+/// Level 1 lets the log have the heads of tiered partitions. Only a node with a bucket supports it, and
+/// the first tiered topic raises it.
+pub const OBJECTS_VERSION: &str = "ottla.objects.version";
+
 /// A feature and its supported levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
@@ -57,6 +61,20 @@ pub const SUPPORTED: &[SupportedFeature] = &[
         level_max: 2,
     },
 ];
+
+/// The features of a node that has a bucket.
+pub const WITH_BUCKET: &[SupportedFeature] = &{
+    let objects = SupportedFeature {
+        name: OBJECTS_VERSION,
+        level_min: 0,
+        level_max: 1,
+    };
+    let mut all = [objects; SUPPORTED.len() + 1];
+    all.split_at_mut(SUPPORTED.len())
+        .0
+        .copy_from_slice(SUPPORTED);
+    all
+};
 
 /// Whether a program with these features supports `level`. Level 0 means that the feature is off.
 #[must_use]

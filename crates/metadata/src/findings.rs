@@ -18,3 +18,7 @@ pub const CONNECTIONS: &str = "ottla.connections";
 pub const THROTTLED_CLIENTS: &str = "ottla.clients.throttled";
 /// The keys for which a node's file has another value than the cluster.
 pub const OVERRULED_SETTINGS: &str = "ottla.settings.overruled";
+/// The node's bucket: its requests, its errors and the uploads that wait. Empty without a bucket.
+pub const BUCKET: &str = "ottla.objects.status";
+/// A finding of a topic: the size of its records in the bucket. Only a tiered topic has it.
+pub const REMOTE_BYTES: &str = "ottla.remote.bytes";

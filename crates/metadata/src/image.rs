@@ -7,6 +7,7 @@ use protocol::Str;
 use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, SharedMap, TopicPartition, Uuid};
 
 use crate::broker::BrokerRegistration;
+use crate::bucket::Spaces;
 use crate::configs::broker::BrokerConfig;
 use crate::configs::resolve::{Configs, Layers};
 use crate::configs::resource::{ConfigResource, ResourceType};
@@ -38,6 +39,7 @@ pub struct Image {
     pub(crate) configs: SharedMap<ConfigResource, Arc<Configs>>,
     pub(crate) next_producer_id: i64,
     pub(crate) security: SecurityImage,
+    pub(crate) spaces: Option<Spaces>,
     pub(crate) transaction: Option<Transaction>,
 
     node_id: BrokerId,
@@ -73,6 +75,7 @@ impl Image {
             configs: SharedMap::default(),
             next_producer_id: 0,
             security: SecurityImage::default(),
+            spaces: None,
             controllers: SharedMap::default(),
             transaction: None,
         }

@@ -19,6 +19,7 @@
 //!   one ([`PartitionRegistration::check`]).
 
 pub mod broker;
+pub mod bucket;
 pub mod configs;
 pub mod features;
 pub mod findings;
@@ -42,6 +43,7 @@ pub use configs::broker::BrokerConfig;
 pub use configs::compaction::{CleanerConfig, CompactionConfig, Double};
 pub use configs::resource::{ConfigResource, ResourceType};
 pub use configs::throttle::ThrottledReplicas;
+pub use configs::tiering::{ObjectsConfig, Tiering};
 pub use configs::topic::{
     CleanupPolicy, CompressionType, Durability, SchemaValidation, TimestampType, TopicConfig,
 };

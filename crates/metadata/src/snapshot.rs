@@ -47,6 +47,8 @@ impl Image {
             .chain(self.controllers().map(|it| it.to_record().into()))
             .chain(configs)
             .chain(topics)
+            .chain(self.spaces().map(|it| it.to_record().into()))
+            .chain(self.heads().map(|(id, head)| head.to_record(id).into()))
             .chain(producer_ids)
             .chain(self.security.records())
             .chain(self.transaction.iter().flat_map(|open| open.records()))

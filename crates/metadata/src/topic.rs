@@ -7,6 +7,7 @@ use types::{
     BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, SharedMap, TopicPartition, Uuid,
 };
 
+use crate::bucket::Head;
 use crate::configs::topic::TopicConfig;
 use crate::names;
 
@@ -33,6 +34,13 @@ impl TopicImage {
             topic_id: self.id,
             partition: PartitionIndex(index),
         }
+    }
+
+    /// The size of its records in the bucket.
+    #[must_use]
+    pub fn remote_bytes(&self) -> u64 {
+        let heads = self.partitions.values().filter_map(|it| it.head.as_ref());
+        heads.map(|it| it.bytes).sum()
     }
 
     /// Whether this is an internal topic of Kafka.
@@ -82,6 +90,8 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     /// Grows by one with every change.
     pub partition_epoch: PartitionEpoch,
+    /// What the bucket has of a tiered partition. It changes without a new partition epoch.
+    pub head: Option<Arc<Head>>,
 }
 
 /// The directory of the replica is unknown.
@@ -232,6 +242,7 @@ impl PartitionRegistration {
             leader_recovery_state: recovery_state(record.leader_recovery_state)?,
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
+            head: None,
         };
         registration.check()?;
         Ok(registration)

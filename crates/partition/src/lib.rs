@@ -52,6 +52,6 @@ pub use producer_entry::{BatchSpan, ProducerEntry, SEQUENCES_KEPT};
 pub use producer_state::{
     AbortedTransaction, CompletedTransaction, ProducerRow, ProducerState, Verdict,
 };
-pub use read::{Isolation, Readable};
+pub use read::{DELETED_BATCHES_MAX, Isolation, Readable};
 pub use replica::{Durability, Recovered, Replica, ReplicaConfig, Role};
 pub use report::{Extent, Health, Report};

@@ -218,7 +218,8 @@ impl ProducerState {
 
     /// The newest `rows_max` remembered batches before `start`, the oldest first. The rows say nothing
     /// about transactions and markers, because those can depend on records that are not committed.
-    pub(crate) fn rows_before(&self, start: Offset, rows_max: usize) -> Vec<ProducerRow> {
+    #[must_use]
+    pub fn rows_before(&self, start: Offset, rows_max: usize) -> Vec<ProducerRow> {
         let keep_newest = |rows: &mut Vec<ProducerRow>| {
             rows.sort_unstable_by_key(|row| row.last_offset);
             rows.drain(..rows.len().saturating_sub(rows_max));

@@ -7,7 +7,7 @@ use crate::producer_state::ProducerRow;
 use crate::replica::{Durability, Replica, Role};
 
 /// How many deleted batches a follower is told of. Producers retry only their newest batches.
-const DELETED_BATCHES_MAX: usize = 4096;
+pub const DELETED_BATCHES_MAX: usize = 4096;
 
 /// Which records a reader can see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -109,10 +109,19 @@ impl Replica {
     #[must_use]
     pub fn producers_for_restart(&self, from: Offset) -> Vec<ProducerRow> {
         let continues_log = self.log_start < from && from <= self.log_end.position();
-        if continues_log || types::mutant!("OWN-4bacd") {
+        if continues_log {
             return Vec::new();
         }
-        (self.log.producers).rows_before(self.log_start, DELETED_BATCHES_MAX)
+        self.producers_before(self.log_start)
+    }
+
+    /// The same for a follower that starts anew at `start`.
+    #[must_use]
+    pub fn producers_before(&self, start: Offset) -> Vec<ProducerRow> {
+        if types::mutant!("OWN-4bacd") {
+            return Vec::new();
+        }
+        (self.log.producers).rows_before(start, DELETED_BATCHES_MAX)
     }
 
     /// The end of what a consumer at `from` can read on this follower (KIP-392). `None` if it must

@@ -46,6 +46,10 @@ pub enum QuorumError {
         "the cluster uses level {level} of {feature}, which this version does not support: run a newer one"
     )]
     TooOld { feature: String, level: i16 },
+    #[error(
+        "the cluster has had tiered topics, so each node needs its bucket: set ottla.objects.url"
+    )]
+    NoBucket,
 }
 
 impl QuorumError {

@@ -71,15 +71,15 @@ pub async fn recover_quorum<E: Env>(
     let logs = Logs::new(disk.clone(), log_dir.into(), OPEN_FILES_MAX);
     let mut found = Found::read(env, &logs, &Image::new(cluster_id), identity).await?;
     let last_change = replay_all(&mut found).await?;
-    check_features(&found.image, metadata::features::SUPPORTED)?;
+    check_features(&found.image, metadata::features::WITH_BUCKET)?;
     let (log_end, last_epoch) = found.image.position();
     if log_end == NextOffset(0) {
         return Err(no_metadata().into());
     }
     let (me, before) = (found.identity.key, found.opened.latest_voters().clone());
     if execute {
-        let mut image =
-            skip_ahead(&found.image).map_err(|error| QuorumError::Failed(error.to_string()))?;
+        let mut image = skip_ahead(&found.image, fresh)
+            .map_err(|error| QuorumError::Failed(error.to_string()))?;
         let epoch = last_epoch
             .max(found.election.leader_epoch)
             .0
@@ -98,6 +98,34 @@ pub async fn recover_quorum<E: Env>(
         brokers: found.image.brokers().map(|broker| broker.id).collect(),
         topics: found.image.topics().count(),
     })
+}
+
+/// Formats an empty directory for the only voter of a new cluster, whose metadata begin as `image`.
+///
+/// # Errors
+/// The directory is in use, or cannot be written. Empty it before the next try.
+pub async fn found_quorum<E: Env>(
+    env: &E,
+    log_dir: &Path,
+    node_id: BrokerId,
+    mut image: Image,
+) -> Result<(), QuorumError> {
+    let (disk, mut random) = (env.disk(), env.entropy().stream("found", 0));
+    let [fresh, ids @ ..] = [(); 3].map(|()| {
+        let mut bytes = [0; 16];
+        random.fill_bytes(&mut bytes);
+        Uuid::from_random(bytes)
+    });
+    let dir = LogDir::open(disk, log_dir.into(), node_id, Some(image.cluster_id()), ids).await?;
+    let key = voters::key(node_id.0, dir.directory_id());
+    let identity = Identity::load(disk, log_dir, key, fresh).await?;
+    let logs = Logs::new(disk.clone(), log_dir.into(), OPEN_FILES_MAX);
+    let found = Found::read(env, &logs, &Image::new(image.cluster_id()), identity).await?;
+    image.advance(NextOffset(1), LeaderEpoch(1));
+    // The voter tells its address when it starts.
+    let voters = VoterSet::new([found.identity.key]);
+    checkpoint::write(env, &directory(log_dir), image, voters, TimestampMs::NONE).await?;
+    Ok(())
 }
 
 /// Whether the quorum may have been recovered between two images.
@@ -122,13 +150,17 @@ async fn replay_all<E: Env>(found: &mut Found<E>) -> Result<Option<TimestampMs>,
     Ok(time)
 }
 
-fn skip_ahead(old: &Image) -> Result<Image, metadata::ImageError> {
+/// New objects of tiered topics go to `space`.
+fn skip_ahead(old: &Image, space: Uuid) -> Result<Image, metadata::ImageError> {
     let mut old = old.clone();
     if old.has_open_transaction() {
         old.apply(&AbortTransactionRecord::default().into())?;
     }
     let mut new = Image::new(old.cluster_id());
-    for mut record in old.records() {
+    for mut record in old
+        .records()
+        .filter_map(|it| Image::branch_record(it, space))
+    {
         match &mut record {
             MetadataRecord::RegisterBrokerRecord(broker) => broker.fenced = true,
             MetadataRecord::PartitionRecord(partition) => {

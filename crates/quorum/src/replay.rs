@@ -11,7 +11,7 @@ use controller::Record;
 use env::{Disk, Env, Seen};
 use flow::wait::pause;
 use metadata::Image;
-use metadata::features::{SupportedFeature, supports};
+use metadata::features::{OBJECTS_VERSION, SupportedFeature, supports};
 use protocol::MetadataRecord;
 use records::BatchHeader;
 use state_machine::{Unreadable, for_each_record};
@@ -205,6 +205,7 @@ pub(crate) fn check_features(image: &Image, own: &[SupportedFeature]) -> Result<
         .iter()
         .find(|(name, level)| !supports(own, name, **level))
     {
+        Some((name, 1)) if **name == *OBJECTS_VERSION => Err(QuorumError::NoBucket),
         Some((name, level)) => Err(QuorumError::TooOld {
             feature: name.to_string(),
             level: *level,

@@ -2,8 +2,8 @@
 
 use admin::output::Shape;
 use cli::{
-    check, cluster, config, consume, doctor, explain, group, log, produce, profile, schema, top,
-    topic, txn, user, version,
+    check, cluster, config, consume, doctor, explain, group, log, objects, produce, profile,
+    schema, top, topic, txn, user, version,
 };
 use kafka_scripts::compat;
 use node::{format, serve};
@@ -41,6 +41,9 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["txn", "describe"] => admin::txn::show::Described::shape(),
         ["txn", "producers" | "hanging"] => Vec::<admin::txn::producers::ProducerRow>::shape(),
         ["txn", "abort"] => Vec::<txn::Aborted>::shape(),
+        ["objects", "usage"] => Vec::<objects::Usage>::shape(),
+        ["objects", "verify"] => objects::Verified::shape(),
+        ["objects", "restore"] => Vec::<objects::Restored>::shape(),
         ["top"] => top::Activity::shape(),
         ["profile", "list"] => Vec::<profile::Profile>::shape(),
         ["profile", "print"] => profile::Profile::shape(),

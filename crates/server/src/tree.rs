@@ -13,8 +13,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use cli::simulator;
 use cli::{
-    acl, check, cluster, config, consume, doctor, explain, group, log, produce, profile, quota,
-    schema, shell, top, topic, txn, user, version,
+    acl, check, cluster, config, consume, doctor, explain, group, log, objects, produce, profile,
+    quota, schema, shell, top, topic, txn, user, version,
 };
 use kafka_scripts::compat;
 use node::logging::{self, LogFormat};
@@ -94,6 +94,7 @@ enum Command {
     Config(config::Config),
     Profile(profile::ProfileArgs),
     Backup(backup::BackupArgs),
+    Objects(objects::ObjectsArgs),
     Doctor(doctor::DoctorArgs),
     Explain(explain::Explain),
     Log(log::LogArgs),
@@ -269,6 +270,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Config(args) => config::run(args, output),
         Command::Profile(args) => profile::run(args, output),
         Command::Backup(args) => backup::run(args, output),
+        Command::Objects(args) => objects::run(args, output),
         Command::Doctor(args) => doctor::run(args, output),
         Command::Explain(args) => explain::run(args, output),
         Command::Log(args) => log::run(args, output),

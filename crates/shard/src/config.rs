@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use partition::{Effect, Input, Replica};
 
-use crate::{Cleaner, Errands, FirstBatches, Replication};
+use crate::{Cleaner, Errands, FirstBatches, Replication, Tiers};
 
 /// The settings of all shards.
 #[derive(Clone)]
@@ -28,6 +28,8 @@ pub struct ShardConfig {
     pub cleaner: Arc<Cleaner>,
     pub first_batches: Arc<FirstBatches>,
     pub replication: Arc<Replication>,
+    /// `None` on a node without a bucket.
+    pub tiers: Option<Arc<Tiers>>,
     /// Whether consumers can read from followers (`replica.selector.class`).
     pub followers_serve: bool,
     pub observer: Option<Arc<dyn ReplicaObserver>>,

@@ -7,7 +7,7 @@ use storage::Logs;
 use tokio::sync::mpsc;
 use types::{ErrorCode, TopicPartition};
 
-use crate::{FirstBatches, Produce, Replication, ShardMap, ShardMessage};
+use crate::{FirstBatches, Produce, Replication, ShardMap, ShardMessage, Tiers};
 
 /// The queues of all shards, and the state that they share with the handlers.
 pub struct Shards<D: Disk> {
@@ -16,6 +16,8 @@ pub struct Shards<D: Disk> {
     pub logs: Logs<D>,
     pub replication: Arc<Replication>,
     pub first_batches: Arc<FirstBatches>,
+    /// `None` on a node without a bucket.
+    pub tiers: Option<Arc<Tiers>>,
 }
 
 impl<D: Disk> Shards<D> {

@@ -12,6 +12,7 @@
 //! | `write` | appends of producers, and transaction markers |
 //! | `read` | plans reads, and runs them |
 //! | `replicate` | both sides of replication, and the repair of a replica |
+//! | `tiers` | tiered partitions: uploads, and reads from the bucket |
 //! | `maintain` | retention, log starts, checkpoints and compaction |
 //! | `coordinator` | runs the group, transaction and share coordinators |
 //! | `errands` | work that a shard hands over, because it waits |
@@ -32,6 +33,7 @@ mod partition;
 mod maintain;
 mod read;
 mod replicate;
+mod tiers;
 mod write;
 
 mod coordinator;
@@ -50,7 +52,7 @@ pub use self::message::{
     Requester, ShardMessage, Unsynced,
 };
 pub use self::partition::recovery::{Tally, log_recovery};
-pub use self::partition::sample::{LogSample, ReplicaSample};
+pub use self::partition::sample::{LogSample, ReplicaSample, TierSample};
 pub use self::partition::waiting::News;
 pub use self::read::fetch::{FetchReads, NextTurn};
 pub use self::read::planned::{Batches, PlannedRead, Read};
@@ -58,6 +60,8 @@ pub use self::read::reader::{FoundOffset, ReadPattern, Reader, ReaderConfig};
 pub use self::read::turns::Turns;
 pub use self::replicate::{Replication, ReplicationConfig, send_isr_changes};
 pub use self::task::Shard;
+pub use self::tiers::replica::Backlog;
+pub use self::tiers::{Tiers, UploadStatus, Uploads};
 pub use self::write::first_batches::{self, FirstBatches};
 pub use self::write::policy;
 pub use self::write::transactions::WriteMarker;

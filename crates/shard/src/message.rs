@@ -55,6 +55,8 @@ pub enum ShardMessage<D: env::Disk> {
     Describe(oneshot::Sender<Vec<(TopicPartition, u64)>>),
     /// The state of all replicas, for the monitor.
     Sample(oneshot::Sender<Vec<(TopicPartition, ReplicaSample)>>),
+    /// What the leaders of tiered partitions have that the bucket lacks.
+    Backlogs(oneshot::Sender<Vec<crate::Backlog>>),
     /// Closes the log and opens it again, because its directory has failed or changes.
     Reopen(TopicPartition),
     /// Starts a new segment if the log has more than so many bytes. Answers whether it has.
@@ -220,6 +222,31 @@ pub struct FetchPartition {
     pub told_log_start: Offset,
 }
 
+impl FetchPartition {
+    /// The only partition of a read that the node makes itself.
+    #[must_use]
+    pub fn alone(
+        partition: TopicPartition,
+        offset: Offset,
+        bytes_max: usize,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> FetchPartition {
+        FetchPartition {
+            index: 0,
+            number: None,
+            partition,
+            offset,
+            bytes_max,
+            current_leader_epoch,
+            last_fetched_epoch: None,
+            log_start: Offset(-1),
+            told_log_start: Offset(-1),
+            held_end: offset.end_before(),
+            high_watermark: NextOffset(i64::MAX),
+        }
+    }
+}
+
 pub struct FetchAnswer<D: env::Disk> {
     pub index: usize,
     pub error: ErrorCode,
@@ -290,6 +317,8 @@ pub enum OffsetFound<D: env::Disk> {
         leader_epoch: LeaderEpoch,
     },
     Search(Search<D>),
+    /// A search of the local log, and then of the records before it.
+    Tiered(Search<D>, Box<tier::TieredSearch>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -306,6 +335,8 @@ pub struct EpochAnswer {
     pub error: ErrorCode,
     pub leader_epoch: LeaderEpoch,
     pub end_offset: NextOffset,
+    /// The epoch is older than the local log, so this manifest may have an earlier end.
+    pub(crate) manifest: Option<tier::Part>,
 }
 
 pub struct DeleteRecords {
@@ -396,6 +427,7 @@ impl EpochAnswer {
             error,
             leader_epoch: LeaderEpoch::NONE,
             end_offset: NextOffset(-1),
+            manifest: None,
         }
     }
 }

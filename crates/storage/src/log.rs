@@ -113,6 +113,12 @@ impl<D: Disk> Log<D> {
         self.start.offset()
     }
 
+    /// The first offset of the log, when the deletions that were requested are durable.
+    #[must_use]
+    pub fn requested_start(&self) -> Offset {
+        self.start.wanted()
+    }
+
     /// The end of the log, and the offset of the next batch.
     #[must_use]
     pub fn log_end_offset(&self) -> NextOffset {
@@ -136,6 +142,27 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.segments.closed_bytes() + u64::from(self.tail.mark().position)
+    }
+
+    /// About the size of the batches from `from` on. It needs no I/O.
+    #[must_use]
+    pub fn bytes_from(&self, from: Offset) -> u64 {
+        let (active, end) = (self.segments.active(), self.tail.mark());
+        if !from.is_before(end.offset) {
+            return 0;
+        }
+        if from.0 >= active.base() {
+            let position = active.builder().index().position(from.0 - active.base());
+            return u64::from(end.position.saturating_sub(position));
+        }
+        let closed = &self.segments.closed()[self.segments.number_of(from)..];
+        let sizes = closed.iter().map(|segment| {
+            let row = segment.row();
+            // The index may not be in memory, so all records count as equally large.
+            let records = (row.next - row.base.max(from.0)).max(0);
+            i128::from(row.size) * i128::from(records) / i128::from((row.next - row.base).max(1))
+        });
+        sizes.sum::<i128>() as u64 + u64::from(end.position)
     }
 
     /// Bytes that are not written yet.

@@ -190,6 +190,7 @@ impl Builder {
                 ..ClusterConfig::default()
             },
             security: Default::default(),
+            objects: None,
             features: broker::FEATURES,
             observer: None,
             log_dir,

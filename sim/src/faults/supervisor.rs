@@ -219,6 +219,7 @@ impl Site {
         };
         disks::give_back(world, self, self.fragile());
         world.heal();
+        self.history.bucket().inspect(|it| it.heal());
     }
 
     /// Moves a node's wall clock.

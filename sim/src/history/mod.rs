@@ -81,6 +81,8 @@ pub struct Inner {
     meant_for_survivor: BTreeSet<TopicPartition>,
     /// The committed metadata. It stays behind if the only copy is damaged.
     pub catalog: Catalog,
+    /// The bucket, if the nodes have one.
+    pub tiers: Option<crate::oracles::bucket::Tiers>,
     /// The tables, by topic.
     pub tables: BTreeMap<String, Rows>,
     /// Notified when a record with `acks=1` is acknowledged, and consumers must see it at once.
@@ -111,7 +113,7 @@ pub struct Inner {
     damage: Damage,
     /// Clients that have yet to see the cluster work again after the last fault.
     recovering: BTreeSet<String>,
-    exercised: BTreeMap<&'static str, u64>,
+    pub(crate) exercised: BTreeMap<&'static str, u64>,
     /// Unfinished clients with their last errors.
     unfinished: BTreeMap<String, String>,
     /// What each client needs to finish.
@@ -251,6 +253,12 @@ impl History {
     /// Locks the state. Do not hold the lock across an await.
     pub fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The bucket, if the nodes have one.
+    #[must_use]
+    pub fn bucket(&self) -> Option<world::objects::Bucket> {
+        self.lock().tiers.as_ref().map(|it| it.bucket.clone())
     }
 
     /// The first violation.

@@ -202,7 +202,9 @@ impl Inner {
         let topic = self.topics.get(&at.topic_id);
         let expected = Expected {
             synced: topic.is_none_or(|topic| topic.synced),
-            retention: topic.is_none_or(|topic| topic.retention),
+            // O1 judges the local start of a tiered partition.
+            retention: topic.is_none_or(|topic| topic.retention)
+                || self.catalog.image.head(at).is_some(),
             deleted_before: self.deleted_before.get(&at).copied().unwrap_or(0),
             harmed,
             is_shared: self.is_shared(at),
@@ -294,6 +296,7 @@ impl Inner {
             is_damaged: harmed.any,
             io_may_fail: node.io_may_fail,
             may_lose_unsynced,
+            tiered_end: self.catalog.image.head(at).map_or(0, |it| it.end.0),
             may_lose_committed: harmed.hides > Hidden::Nothing
                 || self.may_be_unclean(at)
                 || (!synced && unclean.count() >= min_isr && (may_lose_unsynced || is_gone())),
@@ -696,6 +699,7 @@ impl History {
             node.cuts_in_gaps.insert(at, to);
         }
         inner.follow_damaged_leaders(id, at, &event.seen);
+        inner.check_tiered_log(id, at, &event.seen);
         inner.check_log(id, at, event, harmed);
         inner.check_replicas(id, at, event, harmed);
         if harmed.any && inner.fragile == Some(id) && inner.depends_on_fragile(at) {

@@ -71,6 +71,7 @@ impl StepObserver for Steps {
                 .or_default()
                 .opened(replica, environment)
         });
+        self.history.lock().check_tiered_producers(replica);
         if let Some(node) = self.history.lock().nodes.get_mut(&self.node) {
             node.cuts_in_gaps.remove(&at);
         }

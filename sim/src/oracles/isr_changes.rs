@@ -63,6 +63,7 @@ fn changes(
         topic
             .partitions
             .iter()
+            .filter(|it| it.ottla_head.is_empty())
             .map(|it| (partition_of(topic.topic_id, it.partition_index), it))
     })
 }

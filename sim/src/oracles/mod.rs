@@ -23,6 +23,7 @@
 
 pub mod access;
 pub mod admin;
+pub mod bucket;
 pub mod catalog;
 pub mod elections;
 pub mod expiry;

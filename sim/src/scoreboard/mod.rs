@@ -242,6 +242,7 @@ impl Scoreboard {
             misdirect,
             story,
             secure,
+            tiered,
         } = self.given;
         let options = [
             (self.start != 0).then(|| format!("start {}", self.start)),
@@ -252,6 +253,7 @@ impl Scoreboard {
             misdirect.then(|| "misdirect".to_owned()),
             story.map(|it| format!("story {}", it.name)),
             secure.then(|| "secure".to_owned()),
+            tiered.then(|| "tiered".to_owned()),
             self.only.as_ref().map(|it| format!("only {it}")),
             self.sample.map(|it| format!("sample {it}")),
         ];

@@ -12,6 +12,7 @@ mod queue;
 mod storage;
 mod stories;
 mod tenants;
+mod tiers;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
@@ -54,6 +55,9 @@ pub struct Given {
     /// Run with authentication, ACLs and quotas in every seed that allows it.
     #[arg(long)]
     pub secure: bool,
+    /// Run with a bucket and tiered topics in every seed that allows it.
+    #[arg(long)]
+    pub tiered: bool,
 }
 
 /// Makes the scenario of a seed.
@@ -71,10 +75,16 @@ pub(crate) fn has_story(seed: u64) -> bool {
 #[must_use]
 pub fn draw_with(seed: u64, given: Given) -> Scenario {
     let in_turn = stories::of_seed(seed).filter(|_| given == Given::default());
-    match given.story.or(in_turn) {
+    let mut scenario = match given.story.or(in_turn) {
         Some(story) => story.draw(seed),
         None => draw_at_random(seed, given),
+    };
+    if given.tiered && tiers::suits(&scenario) {
+        let rng = &mut Mixer::new(seed).with("scenario").with("tiers").stream();
+        tiers::add(rng, &mut scenario);
+        scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
+    scenario
 }
 
 fn draw_at_random(seed: u64, given: Given) -> Scenario {

@@ -4,9 +4,12 @@ pub mod findings;
 pub mod health;
 pub mod nodes;
 
-use client::Admin;
+use client::{Admin, Repeat};
 use env::{Clock, Either, Env as _, race};
 use env_tokio::TokioEnv;
+use protocol::{DescribeClusterRequest, DescribeClusterResponse};
+use security::acl::Operation;
+use types::ErrorCode;
 
 pub const STALE: &str =
     "no active controller answers, so nodes and leaders that are shown as running may be down";
@@ -33,4 +36,22 @@ pub async fn if_answered<T>(
             None
         }
     }
+}
+
+/// Whether the user has a right on the cluster. Unlike a refusal, the question leaves no line in the audit log.
+pub async fn may(admin: &mut Admin<TokioEnv>, operation: Operation) -> client::Result<bool> {
+    let build = |_| DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..DescribeClusterRequest::default()
+    };
+    let check = |it: &DescribeClusterResponse| match ErrorCode(it.error_code) {
+        ErrorCode::NONE => Ok(()),
+        code => Err(client::Error::server(code)),
+    };
+    let deadline = admin.cluster().deadline();
+    let answer = admin
+        .cluster()
+        .call_any(Repeat::Always, deadline, build, check)
+        .await?;
+    Ok(answer.cluster_authorized_operations & (1 << operation as i8) != 0)
 }

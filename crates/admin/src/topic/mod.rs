@@ -1,6 +1,8 @@
 //! Finds topics and their partitions.
 
 pub mod show;
+pub mod sizes;
+pub mod tiers;
 
 use anyhow::Result;
 use client::{Admin, Topic, TopicPartition};

@@ -64,6 +64,8 @@ pub(crate) struct Admission<E: Env> {
     pub credits: Credits,
     /// One permit for each search by time that may run.
     pub searches: Arc<FairSemaphore>,
+    /// The same for tiered partitions. Their searches wait for the bucket, which must not delay the others.
+    pub tiered_searches: Arc<FairSemaphore>,
     /// One permit for each list of all topics that may be made. So half of the threads stay free.
     pub listings: Arc<FairSemaphore>,
     /// The same for long lists of named topics. Producers ask for those, and must not wait for the others.
@@ -95,6 +97,7 @@ impl<E: Env> Admission<E> {
             node_memory: Memory::new(bytes / NODES_PART),
             credits: Credits::new(),
             searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
+            tiered_searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
             listings: FairSemaphore::first_come(shards.div_ceil(2)),
             named_listings: FairSemaphore::first_come(shards.div_ceil(2)),
             starved_listings: [1, 1].map(FairSemaphore::first_come),

@@ -57,6 +57,14 @@ pub(crate) async fn handle<E: Env>(
                 let damaged = damaged.as_ref().filter(|_| wants_damaged(asked));
                 (result.configs).extend(findings::describe(&context, damaged, keys));
             }
+            if asked.resource_type == ResourceType::Topic.number() && result.error_code == 0 {
+                let keys = asked.configuration_keys.as_deref().unwrap_or_default();
+                (result.configs).extend(findings::describe_topic(
+                    &context.image(),
+                    &asked.resource_name,
+                    keys,
+                ));
+            }
             if asked.resource_type == ResourceType::BrokerLogger.number() && result.error_code == 0
             {
                 let keys = asked.configuration_keys.as_deref().unwrap_or_default();

@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use env::Env;
+use flow::permit::FairSemaphore;
 use flow::wait::within;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -99,7 +101,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
         matches!(query.spec, OffsetSpec::At(_) | OffsetSpec::MaxTimestamp)
             && !mutant!("OWN-searches")
     };
-    let searches: Vec<_> = queries.extract_if(.., is_search).collect();
+    let (tiered, local): (Vec<_>, Vec<_>) =
+        (queries.extract_if(.., is_search)).partition(|it| image.head(it.partition).is_some());
     let (to, context, client) = (call.to, call.context.clone(), call.peer.addr.ip());
     // The answer must include what earlier answers acknowledge. Other clients ask at once, so that
     // their requests wait for syncs at the same time.
@@ -114,8 +117,14 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             None => ask(&context, queries).await,
         };
         fill(&context, client, &mut response, &places, asked).await;
-        if !searches.is_empty() {
-            run_searches(&context, client, &mut response, &places, searches).await;
+        let admission = &context.admission;
+        for (searches, permits) in [
+            (local, &admission.searches),
+            (tiered, &admission.tiered_searches),
+        ] {
+            if !searches.is_empty() {
+                run_searches(&context, client, &mut response, &places, searches, permits).await;
+            }
         }
         for partition in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
             if version < 4 {
@@ -138,6 +147,7 @@ async fn run_searches<E: Env>(
     response: &mut ListOffsetsResponse,
     places: &[(usize, usize)],
     mut searches: Vec<OffsetQuery>,
+    permits: &Arc<FairSemaphore>,
 ) {
     // A query for the end waits until acknowledged records can be read. Do that once for all.
     let ends = searches
@@ -150,7 +160,7 @@ async fn run_searches<E: Env>(
     if !mutant!("OWN-searches/b") {
         ask(context, ends).await.answers(|it| it.index).await;
     }
-    let permit = context.admission.searches.acquire(client, 1);
+    let permit = permits.acquire(client, 1);
     let permit = within(&context.env, PATIENCE_MS, permit).await;
     if permit.is_none() {
         for (topic, partition) in searches.iter().map(|it| places[it.index]) {
@@ -163,7 +173,7 @@ async fn run_searches<E: Env>(
     let mut rest = &searches[..];
     while !rest.is_empty() {
         let more_permits: Vec<_> = (1..rest.len())
-            .map_while(|_| context.admission.searches.try_acquire_spare(client))
+            .map_while(|_| permits.try_acquire_spare(client))
             .collect();
         let (some, others) = rest.split_at(1 + more_permits.len());
         rest = others;
@@ -198,7 +208,7 @@ async fn fill<E: Env>(
         let (topic, partition) = places[index];
         let stopped = OffsetFound::Error(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         let answer = answer.map_or(stopped, |answer| answer.found);
-        let is_search = matches!(answer, OffsetFound::Search(_));
+        let is_search = matches!(answer, OffsetFound::Search(_) | OffsetFound::Tiered(..));
         let result = context.reader.find_offset(answer, client);
         match is_search {
             true => searches.push(async move { (topic, partition, result.await) }),

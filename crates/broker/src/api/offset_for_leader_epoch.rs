@@ -55,8 +55,12 @@ pub(crate) async fn handle<E: Env>(
     }
     let key = |query: &EpochQuery| (query.partition, query.index);
     let asked = ask_owners(call.context, queries, key, ShardMessage::EpochEnds).await;
+    let reader = call.context.reader.clone();
     call.to.later(async move {
-        for (index, answer) in asked.answers(|answer| answer.index).await {
+        let mut answers = Vec::from_iter(asked.answers(|answer| answer.index).await);
+        let known = answers.iter_mut().flat_map(|(_, answer)| answer).collect();
+        reader.find_epoch_ends(known).await;
+        for (index, answer) in answers {
             let (topic, partition) = places[index];
             let out = &mut response.topics[topic].partitions[partition];
             match answer {

@@ -4,8 +4,8 @@
 //! by name. A list of structs is JSON, and another list has commas.
 
 use env::{Clock, Env};
-use metadata::SecurityProtocol;
 use metadata::configs::agreed::Conflict;
+use metadata::{Image, SecurityProtocol};
 use protocol::Str;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,12 @@ use crate::config::{address, is_local_host};
 use crate::context::Context;
 use crate::monitor::{self, ReplicaSample};
 
+pub use super::bucket::{BucketStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
 
 pub use metadata::findings::{
-    CONNECTIONS, DAMAGED_REPLICAS, FULL_LOG_DIRS, OPEN_LISTENERS, OVERRULED_SETTINGS,
-    THROTTLED_CLIENTS, VERSION,
+    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, FULL_LOG_DIRS, OPEN_LISTENERS, OVERRULED_SETTINGS,
+    REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
 };
 
 /// So many replicas fit into the value of a setting.
@@ -77,6 +78,7 @@ pub(crate) fn describe<'a, E: Env>(
             let rows = conflicts.map(|Conflict { what, next, .. }| OverruledSetting { what, next });
             serde_json::to_string(&Vec::from_iter(rows)).expect("the rows have only texts")
         }),
+        (BUCKET, |it| json!(super::bucket::status(it)).to_string()),
         (THROTTLED_CLIENTS, |it| {
             let now = it.env.clock().mono();
             json!(it.guard.quotas.throttled.list(now)).to_string()
@@ -85,15 +87,30 @@ pub(crate) fn describe<'a, E: Env>(
     let asked = (findings.into_iter()).filter(|(key, _)| keys.clone().any(|it| it == *key));
     let found = asked.map(|(key, find)| (key, Str::from(find(context))));
     let damaged = damaged.map(|it| (DAMAGED_REPLICAS, it.clone()));
-    let entries = found
-        .chain(damaged)
-        .map(|(key, value)| DescribeConfigsResourceResult {
-            name: Str::from_static(key),
-            value: Some(value),
-            read_only: true,
-            ..Default::default()
-        });
-    entries.collect()
+    found.chain(damaged).map(entry).collect()
+}
+
+/// The finding of a topic, if it is among `keys` and the topic is tiered.
+pub(crate) fn describe_topic(
+    image: &Image,
+    name: &str,
+    keys: &[Str],
+) -> Option<DescribeConfigsResourceResult> {
+    keys.iter().find(|it| *it == REMOTE_BYTES)?;
+    let topic = image.topic(name).filter(|it| it.config.tiering.is_some())?;
+    Some(entry((
+        REMOTE_BYTES,
+        topic.remote_bytes().to_string().into(),
+    )))
+}
+
+fn entry((key, value): (&'static str, Str)) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult {
+        name: Str::from_static(key),
+        value: Some(value),
+        read_only: true,
+        ..Default::default()
+    }
 }
 
 fn full_log_dirs<E: Env>(context: &Context<E>) -> Vec<String> {

@@ -5,6 +5,7 @@
 //!
 //! | Module | Contents |
 //! |---|---|
+//! | `bucket` | the requests to the bucket, and the uploads that wait |
 //! | `counters` | what handlers count for each request |
 //! | `lag` | how far groups are behind |
 //! | `leaders` | asks the leaders of partitions for offsets and timestamps |
@@ -15,6 +16,7 @@
 //! | `throttled` | the clients that quotas make wait |
 //! | `timeline` | when the records of a partition arrived |
 
+mod bucket;
 mod counters;
 mod lag;
 mod leaders;
@@ -97,6 +99,8 @@ pub struct Sample {
     pub rejections: Vec<(&'static str, u64)>,
     /// For how long each kind of quota has made connections wait.
     pub throttled: Vec<(&'static str, Duration)>,
+    /// `None` on a node without a bucket.
+    pub bucket: Option<findings::BucketStatus>,
     /// Whether all shards, coordinators and the quorum task have answered, and no lag is unknown.
     pub is_complete: bool,
 }
@@ -190,6 +194,7 @@ impl<E: Env> Monitor<E> {
             pushes: context.telemetry.pushes.read(context.env.clock().mono()),
             rejections: context.telemetry.rejections.all().collect(),
             throttled: context.guard.quotas.muted(),
+            bucket: bucket::status(context),
             image,
             is_complete: is_complete && has_all_lags,
         }

@@ -3,6 +3,7 @@
 //! To stop, the node hands its partitions over, resigns from the quorum, closes its listeners and
 //! connections, and then its logs.
 
+mod bucket;
 mod disk_watch;
 pub(crate) mod observer;
 mod shards;

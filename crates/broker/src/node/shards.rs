@@ -7,7 +7,7 @@ use env::{Clock, Either, Entropy, Env, Spawner, Task, race, watch};
 use group::GroupConfig;
 use metadata::Image;
 use shard::flight::{FlightRecorder, ShardRecorder};
-use shard::{Cleaner, Errands, FirstBatches, Replication, Shard, ShardConfig, ShardMessage};
+use shard::{Cleaner, Errands, FirstBatches, Replication, Shard, ShardConfig, ShardMessage, Tiers};
 use storage::Logs;
 use tokio::sync::{mpsc, oneshot};
 use types::Mono;
@@ -36,6 +36,7 @@ impl<E: Env> ShardTasks<E> {
         config: &BrokerConfig,
         image: &watch::Receiver<Arc<Image>>,
         replication: &Arc<Replication>,
+        tiers: &Option<Arc<Tiers>>,
         errands: Arc<Errands>,
     ) -> ShardTasks<E> {
         let cleaner = Cleaner::new(image.clone());
@@ -64,6 +65,7 @@ impl<E: Env> ShardTasks<E> {
             cleaner,
             first_batches: Arc::default(),
             replication: replication.clone(),
+            tiers: tiers.clone(),
             followers_serve: settings.replica_selector_is_rack_aware,
             observer: (config.observer.clone()).map(|it| Arc::new(Observer(it)) as _),
         };

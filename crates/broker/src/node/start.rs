@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use env::{Clock, Either, Entropy, Env, Listener, Network, Spawner, race, watch};
 use flow::wait::{pause, within};
-use metadata::Image;
+use metadata::{Image, features};
 use peers::Peers;
 use quorum::{
     Found, QuorumHandle, QuorumParts, QuorumSettings, QuorumTask, Repairs, missed, voters,
@@ -21,6 +21,7 @@ use shard::{
 use storage::dir::LogDir;
 use types::{Mono, Uuid};
 
+use super::bucket::BucketTasks;
 use super::observer::Observer;
 use super::shards::ShardTasks;
 use super::tasks::{Failure, Tasks};
@@ -84,10 +85,13 @@ impl<E: Env> Node<E> {
 
     async fn start_with(
         env: E,
-        config: BrokerConfig,
+        mut config: BrokerConfig,
         process: Process,
         before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<Node<E>, StartError> {
+        if config.objects.is_some() && config.features == features::SUPPORTED {
+            config.features = features::WITH_BUCKET;
+        }
         config.check().map_err(StartError::Settings)?;
         let (ready, is_ready) = watch::channel(false);
         let (node, wait_ms) =
@@ -174,7 +178,9 @@ impl<E: Env> Node<E> {
         let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
         let replication = Replication::new(replication_config(&config), image.clone());
         let (errands, errand_queue) = Errands::new();
-        let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, errands);
+        let bucket = (config.objects.clone()).map(|store| BucketTasks::new(&env, store, &empty));
+        let tiers = bucket.as_ref().map(|it| it.tiers.clone());
+        let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, &tiers, errands);
         let is_broker = config.cluster.roles != Roles::Controller;
         let shard_map = Arc::new(ShardMap::new(shards.queues.len()));
         let departures = Arc::default();
@@ -235,6 +241,7 @@ impl<E: Env> Node<E> {
             logs,
             replication,
             first_batches: shards.first_batches.clone(),
+            tiers,
         };
         let stopping = tasks.stopping.clone();
         let context = Arc::new(Context::new(cluster, handles, guard, telemetry, stopping));
@@ -251,6 +258,9 @@ impl<E: Env> Node<E> {
             futures_util::future::join(disk.run(), hangs).await;
         });
         node.serve(listeners);
+        if let Some(bucket) = bucket {
+            bucket.start(&context, &mut node.tasks);
+        }
         if is_broker {
             node.tasks.spawn(
                 "isr-changes",

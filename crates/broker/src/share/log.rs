@@ -13,7 +13,7 @@ use shard::{
 };
 use share::partition::AbortedTransaction;
 use tokio::sync::oneshot;
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
+use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, mutant};
 
 use crate::share::services::ShareServices;
 
@@ -100,8 +100,12 @@ impl<E: Env> Log<'_, E> {
 
     /// `None` if no record has such a timestamp.
     pub async fn offset_of(&self, spec: OffsetSpec) -> Result<Option<Offset>, ErrorCode> {
+        let searches = match self.services.cluster.image().head(self.partition) {
+            Some(_) => &self.services.tiered_searches,
+            None => &self.services.searches,
+        };
         let _permit = match spec {
-            OffsetSpec::At(_) => Some(self.services.searches.acquire(NO_CLIENT, 1).await),
+            OffsetSpec::At(_) => Some(searches.acquire(NO_CLIENT, 1).await),
             _ => None,
         };
         let query = OffsetQuery {
@@ -140,19 +144,12 @@ impl<E: Env> Log<'_, E> {
                 min_one: bytes > 0,
                 ..Budget::of(bytes)
             },
-            partitions: vec![FetchPartition {
-                index: 0,
-                number: None,
-                partition: self.partition,
+            partitions: vec![FetchPartition::alone(
+                self.partition,
                 offset,
-                bytes_max: bytes,
-                current_leader_epoch: self.leader_epoch,
-                last_fetched_epoch: None,
-                log_start: Offset(-1),
-                told_log_start: Offset(-1),
-                held_end: offset.end_before(),
-                high_watermark: NextOffset(i64::MAX),
-            }],
+                bytes,
+                self.leader_epoch,
+            )],
             waiter,
             reply,
         };

@@ -21,6 +21,7 @@ pub(crate) struct ShareServices<E: Env> {
     pub coordinators: Arc<Coordinators<E>>,
     /// The node's permits for searches by time.
     pub searches: Arc<FairSemaphore>,
+    pub tiered_searches: Arc<FairSemaphore>,
     pub stopping: Stopping,
     pub shares: Arc<Shares>,
     pub dead_letters: DeadLetterSender<E>,

@@ -16,7 +16,7 @@ use client::admin::Resource;
 use client::{Admin, Error};
 use env_tokio::TokioEnv;
 
-use super::{Checks, FAILED, OK, connect, connectors, host, schemas};
+use super::{Checks, FAILED, OK, bucket, connect, connectors, host, schemas};
 use crate::cluster::health;
 
 /// Settings that are meant to differ between nodes, by the start of their keys.
@@ -42,8 +42,8 @@ const OF_ONE_NODE: &[&str] = &[
 
 /// Look for trouble that has not yet caused a failure.
 ///
-/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, settings that differ between
-/// brokers, the spread of leaders, hanging transactions, and the topics of the schema registry and of Connect.
+/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, the bucket, settings that differ
+/// between brokers, the spread of leaders, hanging transactions, and the topics of the schema registry and of Connect.
 /// The exit code is 1 if a check fails.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -101,6 +101,7 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
         let results = [
             ("health", health(admin, &mut checks).await),
             ("space", space(admin, &mut checks).await),
+            ("bucket", bucket::check(admin, &mut checks).await),
             ("settings", settings(admin, &mut checks).await),
             ("leaders", leaders(admin, &mut checks).await),
             ("transactions", transactions(admin, &mut checks).await),

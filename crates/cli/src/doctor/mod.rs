@@ -1,5 +1,6 @@
 //! `ottla doctor`
 
+mod bucket;
 mod bundle;
 mod cluster;
 mod connect;

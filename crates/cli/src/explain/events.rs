@@ -22,6 +22,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Look for a client that invents names, or raise ottla.auto.create.max.partitions.per.broker. `ottla topic create` still works.";
     "broker_fenced" "The controller no longer counts on a broker, and other brokers lead its partitions."
         "Nothing if you stopped it. Otherwise `ottla cluster health` says what to do.";
+    "bucket_failed" "A request to the bucket has failed. New records of tiered topics stay on the disks, and consumers of old ones wait."
+        "Do what the error says. `ottla doctor cluster` shows whether it still fails.";
     "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."
         "Replace the key store. The node reads it again without a restart.";
     "committed_records_lost" "A replica has lost committed records: after an unclean election, or because its disk lost synced data."
@@ -92,6 +94,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Repair or replace the disk, then restart the node.";
     "log_dir_formatted" "A directory of log.dirs was empty or missing. The node uses it as a new disk."
         "If a disk with logs should be mounted there, stop the node and mount it.";
+    "log_follows_bucket" "The new leader of a tiered partition lacks records that the bucket has, so its log starts anew after them."
+        "Nothing after a restore. Otherwise a disk was lost or the election was unclean, and records that were not uploaded may be lost.";
     "log_open_delayed" "Logs cannot be opened for now. The node tries again."
         "Check the free space and the limit on open files with `ottla doctor host`.";
     "log_overloaded" "A log refuses records, because 64 MiB wait for its disk. Producers get KAFKA_STORAGE_ERROR and try again."
@@ -108,6 +112,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "The message says what it waits for. Usually other voters must be started.";
     "not_before_malformed" "The header that ottla.share.not.before.header names is not a number, so it does not delay its record."
         "Correct the producer: the value is milliseconds since 1970, as decimal text. Only the first record of a partition is logged.";
+    "object_broken" "An object in the bucket is missing or damaged. Consumers get an error at its records."
+        "Bring the object back, or delete its records with `ottla topic trim`. `ottla objects verify` names their offsets.";
     "other_cluster" "Nodes of another cluster or quorum take this node for one of theirs."
         "If this node has lost its disk, move its directory aside and start it with --join. Else check the addresses.";
     "read_failed" "Records cannot be read from a log. Nobody gets damaged records."
@@ -134,6 +140,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "If it repeats, check the network and the free space.";
     "stderr_overflow" "The node's stderr was read too slowly, so lines of this log were dropped. They can include audit lines."
         "Check journald, or the log driver of the container.";
+    "sweep_failed" "The active controller could not delete the objects that nothing needs. No record is lost."
+        "If it repeats, check that the node may list and delete, and run `ottla objects verify`.";
     "torn_tail_cut" "After a crash, the node cut off a write that was not complete."
         "Nothing.";
     "traces_dropped" "Traces of requests did not reach the collector, or not completely. Clients notice nothing."
@@ -148,6 +156,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "The fields say where its log ends. Producers must write later records again.";
     "unclean_stop" "The node could not finish its work on a disk while it stopped. The next start recovers as after a crash."
         "Check the disk.";
+    "upload_stuck" "A tiered partition cannot upload its records, so they stay on the disks."
+        "Do what the message says. `ottla doctor cluster` lists such partitions.";
 };
 
 #[cfg(test)]

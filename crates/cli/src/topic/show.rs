@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use admin::completion;
 use admin::config::entries;
 use admin::exit::{Exit, Failure, Tally};
-use admin::output::{self, Output, Time, rows, table};
+use admin::output::{self, Output, Size, Time, rows, table};
+use admin::progress::bytes;
 use admin::range::{self, Ends, Point};
 use admin::topic::partitions_of;
 use admin::topic::show::{DescribedPartition, partitions, replication};
+use admin::topic::sizes::sizes;
+use admin::topic::tiers::Tiers;
 use anyhow::Result;
 use clap::Args;
 use client::admin::Resource;
@@ -100,6 +103,8 @@ rows! {
         configs: BTreeMap<String, Option<String>>,
         /// The partitions.
         partitions: Vec<DescribedPartition>,
+        /// Where the records are, if the topic is tiered.
+        tiers: Option<Tiers>,
     }
     /// The offsets of a partition.
     struct Offsets {
@@ -177,6 +182,18 @@ async fn describe_one(
         }
         other => other?,
     };
+    let partitions = partitions(admin, topic, damaged).await;
+    let mut tiers = None;
+    if (settings.iter()).any(|it| it.key == "remote.storage.enable" && it.source == "topic") {
+        tiers = admin::topic::tiers::of(admin, topic, &partitions).await;
+    }
+    if let Some(tiers) = &mut tiers {
+        let sizes = sizes(admin, Some(&partitions_of(topic, &[])?)).await;
+        let sum = sizes
+            .get(topic.name.as_str())
+            .map(|it| it.values().sum::<i64>());
+        tiers.local_bytes = sum.map(|it| Size(it.cast_unsigned()));
+    }
     Ok(Described {
         topic: topic.name.to_string(),
         id: topic.id.to_string(),
@@ -187,7 +204,8 @@ async fn describe_one(
             .filter(|setting| setting.source == "topic")
             .map(|setting| (setting.key, setting.value))
             .collect(),
-        partitions: partitions(admin, topic, damaged).await,
+        partitions,
+        tiers,
     })
 }
 
@@ -201,6 +219,17 @@ fn text(topic: &Described, output: Output) -> String {
     );
     if topic.internal {
         text.push_str("internal:     yes\n");
+    }
+    if let Some(tiers) = &topic.tiers {
+        let unknown = || "unknown".to_owned();
+        text.push_str(&format!(
+            "local:        {}\nremote:       {}\nupload lag:   {}\n",
+            tiers.local_bytes.map_or_else(unknown, |it| bytes(it.0)),
+            bytes(tiers.remote_bytes.0),
+            tiers
+                .upload_lag
+                .map_or_else(unknown, |it| output::counted(it, "record")),
+        ));
     }
     for (i, (key, value)) in topic.configs.iter().enumerate() {
         let name = if i == 0 { "configs:" } else { "" };

@@ -1,18 +1,17 @@
 //! The overview and the nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use admin::cluster::findings::Findings;
-use admin::cluster::{health, if_answered};
+use admin::cluster::{health, if_answered, may};
 use admin::{group, topic};
 use broker::findings::{CONNECTIONS, Connections, VERSION};
 use client::admin::QuorumReplica;
-use client::{Admin, Repeat, Topic};
+use client::{Admin, Topic};
 use env_tokio::TokioEnv;
-use protocol::{DescribeClusterRequest, DescribeClusterResponse};
 use security::acl::Operation;
 use serde_json::{Value, json};
-use types::{ErrorCode, Uuid};
+use types::Uuid;
 
 use super::{Answer, Call};
 use crate::history::{Recorded, Series};
@@ -97,23 +96,7 @@ async fn may_on_cluster(
     admin: &mut Admin<TokioEnv>,
     operation: Operation,
 ) -> Result<bool, Problem> {
-    let build = |_| DescribeClusterRequest {
-        include_cluster_authorized_operations: true,
-        ..DescribeClusterRequest::default()
-    };
-    let check = |it: &DescribeClusterResponse| match ErrorCode(it.error_code) {
-        ErrorCode::NONE => Ok(()),
-        code => Err(client::Error::server(code)),
-    };
-    let deadline = admin.cluster().deadline();
-    let answer = admin
-        .cluster()
-        .call_any(Repeat::Always, deadline, build, check)
-        .await;
-    let operations = answer
-        .when("describing the cluster")?
-        .cluster_authorized_operations;
-    Ok(operations & (1 << operation as i8) != 0)
+    may(admin, operation).await.when("describing the cluster")
 }
 
 /// The version and the connections of each running broker, if it answers. Null without the right to ask.
@@ -158,35 +141,6 @@ pub(super) async fn disks(Call { admin, .. }: Call<'_>) -> Answer {
         }
     }
     Ok(disks.into())
-}
-
-/// The size of the largest replica of each partition, by topic. Empty without the right to describe the cluster.
-pub(super) async fn sizes(
-    admin: &mut Admin<TokioEnv>,
-    only: Option<&[client::TopicPartition]>,
-) -> BTreeMap<String, BTreeMap<i32, i64>> {
-    let mut sizes: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
-    // Each refusal would be a line in the audit log.
-    if !may_describe_cluster(admin).await.unwrap_or(false) {
-        return sizes;
-    }
-    let brokers = if_answered(admin, async |admin| {
-        admin.describe_log_dirs(&[], only).await
-    })
-    .await;
-    let dirs = brokers
-        .unwrap_or_default()
-        .into_values()
-        .flatten()
-        .flatten();
-    for topic in dirs.flat_map(|it| it.topics) {
-        let partitions = sizes.entry(topic.name.to_string()).or_default();
-        for it in topic.partitions {
-            let size = partitions.entry(it.partition_index).or_default();
-            *size = it.partition_size.max(*size);
-        }
-    }
-    sizes
 }
 
 /// What the user can jump to.

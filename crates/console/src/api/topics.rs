@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use admin::cluster::health::is_damaged;
 use admin::exit::Tally;
 use admin::topic::show::replication;
+use admin::topic::sizes::sizes;
 use admin::{config, range, topic};
 use client::admin::{NewTopic, TopicRef};
 use client::{Admin, Isolation, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use serde_json::{Value, json};
 
-use super::cluster::sizes;
 use super::{Answer, Call};
 use crate::overview::{damaged, under_replicated};
 use crate::problem::{Attempt as _, Problem};
@@ -68,6 +68,14 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     let damaged = damaged(&*call.node.monitor).await;
     let partitions = topic::show::partitions(call.admin, &topic, &damaged).await;
     let sizes = sizes(call.admin, Some(&topic::partitions_of(&topic, &[])?)).await;
+    let image = call.node.monitor.image();
+    let tiers = match image
+        .topic_by_id(topic.id)
+        .is_some_and(|it| it.config.tiering.is_some())
+    {
+        true => topic::tiers::of(call.admin, &topic, &partitions).await,
+        false => None,
+    };
     let partitions = partitions.iter().map(|it| {
         let mut row = json!(it);
         row["bytes"] = json!(sizes.get(&name).and_then(|sizes| sizes.get(&it.partition)));
@@ -80,7 +88,8 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         "internal": topic.internal,
         "replication_factor": replication(&topic),
         "partitions": Value::from_iter(partitions),
-        "under_replicated": under_replicated(&call.node.monitor.image(), &topic),
+        "tiers": tiers,
+        "under_replicated": under_replicated(&image, &topic),
         "rate": history.last_rates.get(&topic.id),
         "rates": history.rates.get(&topic.id),
     }))

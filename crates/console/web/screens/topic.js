@@ -43,7 +43,8 @@ export function Topic({ name, tab, query: wishes }) {
     <${Loaded} query=${query}>${() => html`
       <${Figures} of=${[
         ["Records", number(sum(topic.partitions.map(records)))],
-        ["Size", bytes(sum(topic.partitions.map((it) => it.bytes)))],
+        [topic.tiers ? "On disk" : "Size", bytes(sum(topic.partitions.map((it) => it.bytes)))],
+        ...(topic.tiers ? [["In the bucket", bytes(topic.tiers.remote_bytes), { note: `${number(topic.tiers.upload_lag)} to upload` }]] : []),
         ["Records per second", rate(topic.rate)],
         ["Partitions", number(topic.partitions.length), { note: `× ${counted(topic.replication_factor, "replica")}` }],
       ]} />

@@ -3,6 +3,7 @@
 use super::compaction::CleanerConfig;
 use super::resolve::Layers;
 use super::runtime::ConnectionLimits;
+use super::tiering::ObjectsConfig;
 
 /// The only value of `replica.selector.class` that Ottla knows.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -36,6 +37,7 @@ pub struct BrokerConfig {
     pub max_request_partition_size_limit: i32,
     pub request_timeout_ms: i32,
     pub log_cleaner: CleanerConfig,
+    pub objects: ObjectsConfig,
     pub log_retention_check_interval_ms: i64,
     pub disk_reserve_bytes: i64,
     pub disk_journal_bytes: i64,
@@ -131,6 +133,7 @@ impl BrokerConfig {
             max_request_partition_size_limit: int("max.request.partition.size.limit"),
             request_timeout_ms: int("request.timeout.ms"),
             log_cleaner: CleanerConfig::resolve(layers),
+            objects: ObjectsConfig::resolve(layers),
             log_retention_check_interval_ms: long("log.retention.check.interval.ms"),
             disk_journal_bytes: long("ottla.disk.journal.bytes"),
             disk_journal_max_bytes: long("ottla.disk.journal.max.bytes"),

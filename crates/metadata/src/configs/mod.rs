@@ -27,6 +27,7 @@ pub mod runtime;
 mod suggest;
 mod table;
 pub mod throttle;
+pub mod tiering;
 pub mod topic;
 pub mod validate;
 

@@ -6,6 +6,7 @@ use super::compaction::{CompactionConfig, Double};
 use super::key::Value;
 use super::resolve::{Configs, Layers};
 use super::throttle::ThrottledReplicas;
+use super::tiering::Tiering;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CleanupPolicy {
@@ -84,6 +85,8 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     pub segment_ms: i64,
     pub share_delay_ms: i64,
+    /// `None` unless the topic is tiered.
+    pub tiering: Option<Tiering>,
     pub accepts_dead_letters: bool,
     pub unclean_leader_election_enable: bool,
     pub leader_throttled_replicas: ThrottledReplicas,
@@ -114,7 +117,8 @@ impl TopicConfig {
         };
         let throttled = |name: &str| ThrottledReplicas::parse(&list(name));
         let cleanup = list("cleanup.policy");
-        TopicConfig {
+        let config = TopicConfig {
+            tiering: None,
             cleanup_policy: CleanupPolicy {
                 delete: cleanup.iter().any(|part| part == "delete"),
                 compact: cleanup.iter().any(|part| part == "compact"),
@@ -167,6 +171,10 @@ impl TopicConfig {
             unclean_leader_election_enable: boolean("unclean.leader.election.enable"),
             leader_throttled_replicas: throttled("leader.replication.throttled.replicas"),
             follower_throttled_replicas: throttled("follower.replication.throttled.replicas"),
+        };
+        TopicConfig {
+            tiering: Tiering::resolve(layers, own, &config),
+            ..config
         }
     }
 

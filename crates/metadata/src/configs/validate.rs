@@ -13,7 +13,7 @@ use types::ErrorCode;
 use super::client_metrics::selector;
 use super::key::{ConfigKey, Status, Update, Value};
 use super::resolve::{Configs, Layers};
-use super::{Scope, find, removed, runtime, suggest};
+use super::{Scope, find, removed, runtime, suggest, tiering};
 use crate::names;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,9 +88,7 @@ fn refusal(key: &ConfigKey, text: &str, value: &Value) -> Option<String> {
     if default == Some(Ok(value.clone())) {
         return None;
     }
-    Some(if key.name == "remote.storage.enable" {
-        why.to_owned()
-    } else if key.is_sensitive() {
+    Some(if key.is_sensitive() {
         format!("Configuration {} cannot be set: {why}", key.name)
     } else {
         format!("Configuration {} cannot be set to {text}: {why}", key.name)
@@ -136,7 +134,7 @@ pub fn topic(layers: &Layers<'_>, configs: &Configs) -> Result<(), ConfigError> 
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         )));
     }
-    Ok(())
+    tiering::conflict(layers, configs).map_or(Ok(()), |why| Err(ConfigError::config(why)))
 }
 
 /// Checks the name of a topic whose settings are changed.

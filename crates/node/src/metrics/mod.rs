@@ -4,6 +4,7 @@
 //! `kafka_exporter` runs once for a cluster, and boards add its series up. So only one node reports each of
 //! them: the leader of the partition, the coordinator of the group, or the active controller.
 
+mod bucket;
 mod clients;
 mod groups;
 mod http_port;
@@ -86,6 +87,9 @@ impl Metrics {
             schemas::write(&mut text, registry);
         }
         node::write(&mut text, config, sample);
+        if let Some(status) = &sample.bucket {
+            bucket::write(&mut text, status);
+        }
         if let Some(quorum) = &sample.quorum {
             quorum::write_replica(&mut text, quorum, &before.quorum, span);
             quorum::write_controller(&mut text, quorum, &sample.image);

@@ -119,6 +119,14 @@ pub(super) fn write_each(text: &mut Text, sample: &Sample, all: &[Partition]) {
         .of_known(&rows, |it| Some(it.log?.size_bytes));
     rows.retain(|(_, it)| is_reported(it));
     write_states(text, &rows);
+    if sample.bucket.is_some() {
+        let help = "Bytes of a tiered partition in the bucket.";
+        (text.gauge("ottla_partition_remote_bytes", help))
+            .of_known(&rows, |it| Some(it.log?.tier?.remote_bytes));
+        let help = "Bytes of a tiered partition that the bucket lacks.";
+        (text.gauge("ottla_partition_upload_lag_bytes", help))
+            .of_known(&rows, |it| Some(it.log?.tier?.lag_bytes));
+    }
     write_traffic(text, sample, topics);
 }
 

@@ -20,7 +20,7 @@ use crate::schemas::{self, SchemasConfig};
 use crate::serve::args::Serve;
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS};
 use crate::settings::machine::Machine;
-use crate::settings::{Settings, is_stray, node_config, security, zookeeper};
+use crate::settings::{Settings, bucket, is_stray, node_config, security, zookeeper};
 use crate::traces::TracesConfig;
 
 /// Whether the last reload of this process has failed.
@@ -58,6 +58,7 @@ pub fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> Result<C
         let machine = Machine::this();
         let mut config = node_config::broker_config(settings, machine.cores, machine)?;
         zookeeper::check(settings, &config)?;
+        config.objects = bucket::open(settings)?;
         let schemas = security::configure(settings, &mut config)?;
         for listener in &config.listeners {
             if let Some((host, _)) = &listener.advertised

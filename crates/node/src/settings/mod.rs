@@ -4,6 +4,7 @@
 //! do), the configuration file, what `ottla format` stored, the default. [`Settings`] keeps all values, so that
 //! `ottla config explain` can show where they come from.
 
+pub mod bucket;
 pub mod cluster;
 pub(crate) mod environment;
 mod images;

@@ -203,6 +203,17 @@ fn amazon(settings: &Settings<'_>) -> Result<Box<dyn Service>, ObjectError> {
             builder = builder.with_config(*key, value);
         }
     }
+    for name in ["AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"] {
+        if let Some(value) = settings.get(name) {
+            // The library exports no other name for these keys.
+            let key = name
+                .to_lowercase()
+                .parse()
+                .expect("the library knows the key");
+            builder = builder.with_config(key, value);
+        }
+    }
+    check_encryption(settings)?;
     let endpoint = amazon_url(settings.endpoint(), &region, settings.bucket);
     let builder = builder
         .with_http_connector(settings.transport(&endpoint)?)
@@ -215,6 +226,20 @@ fn amazon(settings: &Settings<'_>) -> Result<Box<dyn Service>, ObjectError> {
         // Not every compatible service has DeleteObjects.
         .with_disable_bulk_delete(true);
     settings.built(builder.build())
+}
+
+fn check_encryption(settings: &Settings<'_>) -> Result<(), ObjectError> {
+    let has_key = settings.get("AWS_SSE_KMS_KEY_ID").is_some();
+    match (
+        settings.get("AWS_SERVER_SIDE_ENCRYPTION").as_deref(),
+        has_key,
+    ) {
+        (Some("aws:kms" | "aws:kms:dsse"), _) | (Some("AES256") | None, false) => Ok(()),
+        _ => Err(misconfigured(
+            "the variables name no valid encryption",
+            "set AWS_SERVER_SIDE_ENCRYPTION to AES256, aws:kms or aws:kms:dsse; only the last two take AWS_SSE_KMS_KEY_ID",
+        )),
+    }
 }
 
 fn amazon_url(endpoint: Option<String>, region: &str, bucket: &str) -> String {

@@ -65,6 +65,10 @@ pub enum MetadataRecord {
     ClearElrRecord(ClearElrRecord),
     /// Type 29.
     UnregisterControllerRecord(UnregisterControllerRecord),
+    /// Type 10000.
+    OttlaHeadRecord(OttlaHeadRecord),
+    /// Type 10001.
+    OttlaBucketRecord(OttlaBucketRecord),
 }
 
 impl MetadataRecord {
@@ -99,6 +103,8 @@ impl MetadataRecord {
             MetadataRecord::RegisterControllerRecord(_) => 27,
             MetadataRecord::ClearElrRecord(_) => 28,
             MetadataRecord::UnregisterControllerRecord(_) => 29,
+            MetadataRecord::OttlaHeadRecord(_) => 10000,
+            MetadataRecord::OttlaBucketRecord(_) => 10001,
         }
     }
 
@@ -141,6 +147,8 @@ impl MetadataRecord {
             MetadataRecord::RegisterControllerRecord(_) => RegisterControllerRecord::VERSIONS.1,
             MetadataRecord::ClearElrRecord(_) => ClearElrRecord::VERSIONS.1,
             MetadataRecord::UnregisterControllerRecord(_) => UnregisterControllerRecord::VERSIONS.1,
+            MetadataRecord::OttlaHeadRecord(_) => OttlaHeadRecord::VERSIONS.1,
+            MetadataRecord::OttlaBucketRecord(_) => OttlaBucketRecord::VERSIONS.1,
         }
     }
 
@@ -212,6 +220,8 @@ impl MetadataRecord {
             29 => MetadataRecord::UnregisterControllerRecord(UnregisterControllerRecord::decode(
                 &mut r, version,
             )?),
+            10000 => MetadataRecord::OttlaHeadRecord(OttlaHeadRecord::decode(&mut r, version)?),
+            10001 => MetadataRecord::OttlaBucketRecord(OttlaBucketRecord::decode(&mut r, version)?),
             _ => return Err(DecodeError::UnknownRecordType(api_key)),
         };
         r.expect_end()?;
@@ -254,6 +264,8 @@ impl MetadataRecord {
             MetadataRecord::RegisterControllerRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::ClearElrRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::UnregisterControllerRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaHeadRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaBucketRecord(m) => m.encode(&mut w, version)?,
         }
         Ok(w.into_bytes())
     }
@@ -418,5 +430,17 @@ impl From<ClearElrRecord> for MetadataRecord {
 impl From<UnregisterControllerRecord> for MetadataRecord {
     fn from(record: UnregisterControllerRecord) -> Self {
         MetadataRecord::UnregisterControllerRecord(record)
+    }
+}
+
+impl From<OttlaHeadRecord> for MetadataRecord {
+    fn from(record: OttlaHeadRecord) -> Self {
+        MetadataRecord::OttlaHeadRecord(record)
+    }
+}
+
+impl From<OttlaBucketRecord> for MetadataRecord {
+    fn from(record: OttlaBucketRecord) -> Self {
+        MetadataRecord::OttlaBucketRecord(record)
     }
 }

@@ -179,6 +179,8 @@ pub mod offset_fetch_request;
 pub mod offset_fetch_response;
 pub mod offset_for_leader_epoch_request;
 pub mod offset_for_leader_epoch_response;
+pub mod ottla_bucket_record;
+pub mod ottla_head_record;
 pub mod partition_change_record;
 pub mod partition_record;
 pub mod produce_request;
@@ -463,6 +465,8 @@ pub use offset_fetch_request::OffsetFetchRequest;
 pub use offset_fetch_response::OffsetFetchResponse;
 pub use offset_for_leader_epoch_request::OffsetForLeaderEpochRequest;
 pub use offset_for_leader_epoch_response::OffsetForLeaderEpochResponse;
+pub use ottla_bucket_record::OttlaBucketRecord;
+pub use ottla_head_record::OttlaHeadRecord;
 pub use partition_change_record::PartitionChangeRecord;
 pub use partition_record::PartitionRecord;
 pub use produce_request::ProduceRequest;
@@ -826,6 +830,8 @@ macro_rules! with_all_messages {
         FeatureLevelRecord
         FenceBrokerRecord
         NoOpRecord
+        OttlaBucketRecord
+        OttlaHeadRecord
         PartitionChangeRecord
         PartitionRecord
         ProducerIdsRecord

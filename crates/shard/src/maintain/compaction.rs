@@ -309,7 +309,8 @@ impl<E: Env> Partition<E> {
 
 /// The compaction settings of a topic, if it is compacted.
 fn settings(config: &TopicConfig) -> Option<CompactionConfig> {
-    config.compacts().then_some(CompactionConfig {
+    // The file of a broker can make compaction the default. A pass could drop a tombstone before its upload.
+    (config.compacts() && config.tiering.is_none()).then_some(CompactionConfig {
         dirty_ratio_min: config.compaction.min_cleanable_dirty_ratio.get(),
         lag_ms_min: config.compaction.min_compaction_lag_ms,
         lag_ms_max: config.compaction.max_compaction_lag_ms,

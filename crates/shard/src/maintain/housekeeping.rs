@@ -98,9 +98,10 @@ impl<E: Env> Partition<E> {
         if self.driver.log.can_roll() && work.env.buggify("roll an idle segment") {
             self.driver.log.roll(self.replica.log_state(), now.wall);
         }
+        self.follow_head_start(work);
         // The leader decides what is deleted. Followers only free the space.
         let upto = match self.replica.is_leader() {
-            true => self.replica.high_watermark(),
+            true => self.deletable_end(),
             false => self.replica.log_start().end_before(),
         };
         let retained = (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);

@@ -71,6 +71,8 @@ pub(crate) struct Partition<E: Env> {
     /// The log is cut as soon as none of its operations is running.
     pub cut: Option<Cut>,
     pub condition: Condition,
+    /// It has been elected, but must start anew. It looks for its manifest again at this time.
+    pub awaits_manifest: Option<Mono>,
 }
 
 impl<E: Env> Partition<E> {
@@ -116,6 +118,7 @@ impl<E: Env> Partition<E> {
             next_start: None,
             cut: None,
             condition: Condition::default(),
+            awaits_manifest: None,
         }
     }
 
@@ -130,6 +133,7 @@ impl<E: Env> Partition<E> {
         (self.condition).follow(|| work.membership(&self.registration));
         self.take_role(work);
         self.configure(work, install.config);
+        self.follow_head_start(work);
         self.review_condition(work);
     }
 
@@ -141,6 +145,10 @@ impl<E: Env> Partition<E> {
             ..
         } = *self.registration;
         if !self.condition.allows_role_in(leader_epoch) || self.cut.is_some() {
+            return;
+        }
+        self.awaits_manifest = None;
+        if leader == work.config.me && !self.agrees_with_bucket(work) {
             return;
         }
         let is_new_epoch = leader_epoch > self.replica.leader_epoch();
@@ -378,6 +386,7 @@ impl<E: Env> Partition<E> {
             self.requests.next_check,
             self.following.paused_until,
             self.following.joins_after,
+            self.awaits_manifest,
         ];
         let deadline = deadlines.into_iter().flatten().min();
         (work.timers).set(&mut self.alarm, deadline, Timer::Partition(id));
@@ -403,6 +412,9 @@ impl<E: Env> Partition<E> {
         self.alarm.rang(now);
         self.driver.tick(now);
         self.following.paused_until.take_if(|at| *at <= now);
+        if self.awaits_manifest.take_if(|at| *at <= now).is_some() {
+            self.take_role(work);
+        }
         self.time_out_requests(work, now);
     }
 

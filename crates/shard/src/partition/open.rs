@@ -93,6 +93,12 @@ pub(crate) fn log_config<E: Env>(
     id: TopicPartition,
     config: &TopicConfig,
 ) -> LogConfig {
+    let (retention_ms, retention_bytes) = match config.tiering {
+        Some(tiering) => (tiering.local_retention_ms, tiering.local_retention_bytes),
+        None if config.deletes() => (config.retention_ms, config.retention_bytes),
+        // Without `delete` in the policy, records are not deleted by age or size.
+        None => (None, None),
+    };
     let settings = LogConfig {
         segment_bytes: u32::try_from(config.segment_bytes)
             .unwrap_or(u32::MAX)
@@ -100,14 +106,8 @@ pub(crate) fn log_config<E: Env>(
         segment_ms: segment_ms(id, config),
         index_interval_bytes: u32::try_from(config.index_interval_bytes).unwrap_or(0),
         index_max_bytes: u32::try_from(config.segment_index_bytes).unwrap_or(u32::MAX),
-        // Without `delete` in the policy, records are not deleted by age or size.
-        retention_ms: config
-            .retention_ms
-            .filter(|_| config.deletes())
-            .unwrap_or(-1),
-        retention_bytes: config
-            .retention_bytes
-            .filter(|_| config.deletes())
+        retention_ms: retention_ms.unwrap_or(-1),
+        retention_bytes: retention_bytes
             .map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
         // Ottla always allocates disk space in steps that grow with the log, even without Kafka's
         // `preallocate`. So small logs stay small, and a large log does not run out of space during

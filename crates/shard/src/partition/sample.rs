@@ -20,6 +20,15 @@ pub struct LogSample {
     /// The high watermark, if the replica leads and knows it.
     pub latest: Option<NextOffset>,
     pub is_damaged: bool,
+    /// Only the leader of a tiered partition has it.
+    pub tier: Option<TierSample>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TierSample {
+    pub remote_bytes: u64,
+    /// About the size of the records that the bucket lacks.
+    pub lag_bytes: u64,
 }
 
 impl<E: Env> Shard<E> {
@@ -39,11 +48,15 @@ fn sample<E: Env>(slot: &Slot<E>) -> Option<ReplicaSample> {
             let (replica, log) = (&hosted.partition.replica, &hosted.partition.driver.log);
             ReplicaSample::Open(LogSample {
                 size_bytes: log.size_bytes(),
-                log_start: replica.log_start(),
+                log_start: hosted.partition.log_start(),
                 latest: replica
                     .latest_offset(partition::Isolation::HighWatermark, None)
                     .ok(),
                 is_damaged: !log.faulty().is_empty(),
+                tier: hosted.partition.backlog().map(|it| TierSample {
+                    remote_bytes: it.head.bytes,
+                    lag_bytes: it.bytes,
+                }),
             })
         }
         Slot::Opening(_) | Slot::Open(_) | Slot::Offline(..) => ReplicaSample::Offline,

@@ -5,6 +5,7 @@ use partition::Readable;
 use storage::Rest;
 use storage::error::ReadError;
 use storage::time_lookup::Search;
+use tier::TimeGoal;
 use types::{ErrorCode, LeaderEpoch, NextOffset, mutant};
 
 use super::planned::PlannedRead;
@@ -48,6 +49,11 @@ impl<E: Env> Partition<E> {
                 (self.consumers.with(*isolation)).add(&fetch.waiter, wanted.number);
                 if let Some(refusal) = self.send_away(work, wanted, (*isolation).into()) {
                     return refusal;
+                }
+                if let Some(answer) =
+                    self.read_tiered(work, &fetch.waiter, wanted, (*isolation).into(), budget)
+                {
+                    return answer;
                 }
                 let throttle = &work.config.replication.leader_throttle;
                 let throttled = &self.config.leader_throttled_replicas;
@@ -152,7 +158,10 @@ impl<E: Env> Partition<E> {
         };
         answer.high_watermark = self.replica.high_watermark();
         answer.last_stable_offset = self.replica.last_stable_offset();
-        answer.log_start = self.replica.log_start();
+        answer.log_start = match isolation {
+            partition::Isolation::LogEnd => self.replica.log_start(),
+            _ => self.log_start(),
+        };
         let Some(end) = end.filter(|end| wanted.offset.is_before(*end)) else {
             return answer;
         };
@@ -195,7 +204,7 @@ impl<E: Env> Partition<E> {
     /// Finds an offset for ListOffsets.
     pub fn look_up(
         &mut self,
-        work: &Work<E>,
+        work: &mut Work<E>,
         query: &OffsetQuery,
     ) -> Result<OffsetFound<E::Disk>, ErrorCode> {
         let epoch = query.current_leader_epoch;
@@ -204,30 +213,35 @@ impl<E: Env> Partition<E> {
             timestamp: -1,
             leader_epoch,
         };
-        if matches!(query.spec, OffsetSpec::Earliest | OffsetSpec::EarliestLocal) {
+        if let Some((offset, leader_epoch)) = self.end_of_tier(work, query.spec) {
             self.replica.check_leader(epoch)?;
-            let start = self.replica.log_start();
-            let epoch = self.replica.epochs().epoch_at(start);
-            return Ok(known(start.0, epoch.unwrap_or(self.replica.leader_epoch())));
+            return Ok(known(offset.0, leader_epoch));
         }
         let end = self.replica.latest_offset(query.isolation.into(), epoch)?;
         if !query.accepts_stale && self.is_cut_off(work) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let (log, decompressed_bytes_max) = (&self.driver.log, work.config.decompressed_bytes_max);
-        Ok(match query.spec {
-            OffsetSpec::Latest => known(end.0, self.replica.leader_epoch()),
-            OffsetSpec::MaxTimestamp => log
-                .offset_of_max_timestamp(end, decompressed_bytes_max)
-                .map(|it| OffsetFound::Search(Search::MaxTimestamp(Box::new(it))))
-                .map_err(|error| read_error(&error))?,
-            OffsetSpec::At(timestamp) => log
-                .offset_for_timestamp(timestamp, end, decompressed_bytes_max)
-                .map(|it| OffsetFound::Search(Search::Timestamp(Box::new(it))))
-                .map_err(|error| read_error(&error))?,
-            // There is no tiered storage.
-            _ => known(-1, LeaderEpoch::NONE),
-        })
+        let (goal, search) = match query.spec {
+            OffsetSpec::Latest => return Ok(known(end.0, self.replica.leader_epoch())),
+            OffsetSpec::MaxTimestamp => {
+                let plan = log.offset_of_max_timestamp(end, decompressed_bytes_max);
+                (
+                    TimeGoal::Latest,
+                    plan.map(|it| Search::MaxTimestamp(Box::new(it))),
+                )
+            }
+            OffsetSpec::At(time) => {
+                let plan = log.offset_for_timestamp(time, end, decompressed_bytes_max);
+                (
+                    TimeGoal::Since(time),
+                    plan.map(|it| Search::Timestamp(Box::new(it))),
+                )
+            }
+            // The bucket has no records of this partition.
+            _ => return Ok(known(-1, LeaderEpoch::NONE)),
+        };
+        self.search_tiers(work, goal, search.map_err(|error| read_error(&error))?)
     }
 
     /// Finds the end of a leader epoch.
@@ -241,6 +255,7 @@ impl<E: Env> Partition<E> {
                 error: ErrorCode::NONE,
                 leader_epoch: end.epoch,
                 end_offset: end.end,
+                manifest: self.manifest_with_epoch(query.leader_epoch),
             },
             Ok(None) if self.is_cut_off(work) => {
                 EpochAnswer::failed(query.index, ErrorCode::NOT_LEADER_OR_FOLLOWER)

@@ -10,19 +10,22 @@ use std::sync::Arc;
 use env::Env;
 use flow::permit::FairSemaphore;
 use flow::slice::TimeSlice;
-use flow::wait::{pause, rare_pause};
+use flow::wait::{pause, rare_pause, within};
+use futures_util::future::join_all;
 use partition::Fence;
 use storage::error::ReadError;
 use storage::{ReadAhead, Yield};
 use types::{ErrorCode, LeaderEpoch, Offset, TimestampMs, TopicPartition};
 
 use super::plan::read_error;
-use crate::{Batches, OffsetFound, PlannedRead, Read, ShardMessage, Shards};
+use crate::{Batches, EpochAnswer, OffsetFound, PlannedRead, Read, ShardMessage, Shards};
 
 const LOGGER: &str = "ottla_broker::planned_read";
 
 /// How long unused read-ahead data stays in memory, at least.
 const IDLE_MS: i64 = 5_000;
+/// How long a question about an old leader epoch waits for the bucket.
+const MANIFEST_PATIENCE_MS: i64 = 1_000;
 
 pub struct ReaderConfig {
     /// The memory for records that consumers will ask for next.
@@ -99,26 +102,78 @@ impl<E: Env> Reader<E> {
         found: OffsetFound<E::Disk>,
         client: IpAddr,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
-        match found {
-            OffsetFound::Error(error) => Err(error),
+        let (search, tiered) = match found {
+            OffsetFound::Error(error) => return Err(error),
             OffsetFound::Known {
                 offset,
                 timestamp,
                 leader_epoch,
-            } => Ok(Some(FoundOffset {
-                offset: Offset(offset),
-                timestamp: TimestampMs(timestamp),
-                leader_epoch,
-            })),
-            OffsetFound::Search(search) => {
-                let found = search.run(&mut SearchSlice(self.time_slice(client))).await;
-                let found = found.map_err(|error| read_error(&error))?;
-                Ok(found.map(|it| FoundOffset {
-                    offset: it.offset,
-                    timestamp: it.timestamp,
-                    leader_epoch: it.leader_epoch,
-                }))
+            } => {
+                return Ok(Some(FoundOffset {
+                    offset: Offset(offset),
+                    timestamp: TimestampMs(timestamp),
+                    leader_epoch,
+                }));
             }
+            OffsetFound::Search(search) => (search, None),
+            OffsetFound::Tiered(search, tiered) => (search, Some(tiered)),
+        };
+        let mut slice = SearchSlice(self.time_slice(client));
+        let mut found = search
+            .run(&mut slice)
+            .await
+            .map_err(|error| read_error(&error))?;
+        if let Some(tiered) = tiered {
+            let timeout_ms = self
+                .shards
+                .replication
+                .image()
+                .broker_config()
+                .objects
+                .search_timeout_ms;
+            let searched = within(
+                &self.env,
+                timeout_ms,
+                Box::pin(tiered.run(found, &mut slice)),
+            )
+            .await;
+            // The cache has reported the object.
+            found = (searched.ok_or(ErrorCode::REQUEST_TIMED_OUT)?)
+                .map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
+        }
+        Ok(found.map(|it| FoundOffset {
+            offset: it.offset,
+            timestamp: it.timestamp,
+            leader_epoch: it.leader_epoch,
+        }))
+    }
+
+    /// Completes the answers of the shards about the ends of epochs, with what the bucket knows. If that
+    /// does not answer soon, the start of the local log stands in for an earlier end. A consumer of new
+    /// records must not wait for the bucket, and no offset that it can have is after that start.
+    pub async fn find_epoch_ends(&self, answers: Vec<&mut EpochAnswer>) {
+        let Some(tiers) = &self.shards.tiers else {
+            return;
+        };
+        let lookups = answers
+            .into_iter()
+            .filter(|it| it.manifest.is_some())
+            .map(|answer| async {
+                let part = answer.manifest?;
+                let epochs = &tiers
+                    .cache
+                    .wait(|it| tiers.cache.manifest(part, it))
+                    .await
+                    .ok()?
+                    .epochs;
+                let asked = answer.leader_epoch.min(epochs.latest()?.epoch);
+                let end = epochs.end_offset_for(asked, answer.end_offset)?;
+                (answer.leader_epoch, answer.end_offset) = (end.epoch, end.end);
+                Some(())
+            });
+        let lookups = Vec::from_iter(lookups);
+        if !lookups.is_empty() {
+            within(&self.env, MANIFEST_PATIENCE_MS, join_all(lookups)).await;
         }
     }
 

@@ -91,7 +91,7 @@ impl<E: Env> Partition<E> {
             follower.is_active &= image.is_active(follower.id)
                 && known.is_some_and(|it| it.partition_epoch >= self.registration.partition_epoch);
         }
-        let at = position_of(wanted);
+        let at = self.position_of(wanted);
         self.step(work, Input::FollowerFetched { follower, at }, None);
     }
 
@@ -107,11 +107,15 @@ impl<E: Env> Partition<E> {
         if follower == work.config.me || !self.registration.replicas.contains(&follower) {
             return FetchAnswer::failed(wanted.index, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        if self.replica.must_start_anew(follower, &position_of(wanted)) {
-            let log_start = self.replica.log_start();
+        let must_start_anew = self
+            .replica
+            .must_start_anew(follower, &self.position_of(wanted));
+        if let Some(log_start) = (self.start_for_new_follower(wanted))
+            .or(must_start_anew.then(|| self.replica.log_start()))
+        {
             return FetchAnswer {
                 log_start,
-                producers: self.replica.producers_for_restart(log_start),
+                producers: self.replica.producers_before(log_start),
                 ..FetchAnswer::failed(wanted.index, ErrorCode::OFFSET_OUT_OF_RANGE)
             };
         }
@@ -181,6 +185,16 @@ impl<E: Env> Partition<E> {
         (!plan.reads_file() && sizes.contains(&plan.size_hint())).then_some(answer)
     }
 
+    fn position_of(&self, wanted: &FetchPartition) -> FetchPosition {
+        FetchPosition {
+            leader_epoch: wanted.current_leader_epoch.unwrap_or(LeaderEpoch::NONE),
+            log_start: self.follower_start(wanted),
+            log_end: wanted.offset.end_before(),
+            held_end: wanted.held_end,
+            last_epoch: wanted.last_fetched_epoch,
+        }
+    }
+
     /// Whether producers wait for this follower.
     fn is_awaited(&self, follower: BrokerId) -> bool {
         self.registration.isr.contains(&follower) || self.replica.is_about_to_join(follower)
@@ -215,14 +229,4 @@ fn holds_up_consumers(wanted: &FetchPartition, committed: NextOffset) -> bool {
     // A session forgets what it has told in a new epoch, and in some other cases.
     let may_be_first = wanted.number.is_some() && wanted.told_log_start == Offset(-1);
     may_be_first || (NextOffset(0)..committed).contains(&wanted.high_watermark)
-}
-
-fn position_of(wanted: &FetchPartition) -> FetchPosition {
-    FetchPosition {
-        leader_epoch: wanted.current_leader_epoch.unwrap_or(LeaderEpoch::NONE),
-        log_start: wanted.log_start,
-        log_end: wanted.offset.end_before(),
-        held_end: wanted.held_end,
-        last_epoch: wanted.last_fetched_epoch,
-    }
 }

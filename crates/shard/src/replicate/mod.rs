@@ -97,6 +97,10 @@ impl Replication {
     pub fn image(&self) -> Arc<Image> {
         self.image.borrow().clone()
     }
+
+    pub(crate) fn images(&self) -> watch::Receiver<Arc<Image>> {
+        self.image.clone()
+    }
 }
 
 /// The pause after so many failures in a row. The first pauses are short, because after an election
@@ -106,7 +110,7 @@ pub(crate) fn backoff_ms(failures: u32, image: &Image) -> i64 {
     (2_i64 << failures.min(20)).min(longest).max(1)
 }
 
-fn broker_epoch(image: &Image) -> i64 {
+pub(crate) fn broker_epoch(image: &Image) -> i64 {
     image.broker(image.node_id()).map_or(-1, |me| me.epoch)
 }
 

@@ -91,6 +91,7 @@ impl<E: Env> Shard<E> {
                 });
                 let _ = reply.send(open.collect());
             }
+            ShardMessage::Backlogs(reply) => drop(reply.send(self.backlogs())),
             ShardMessage::Sample(reply) => drop(reply.send(self.sample())),
             ShardMessage::Producers(partitions, reply) => {
                 let states = partitions.into_iter().map(|id| {

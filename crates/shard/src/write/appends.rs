@@ -134,6 +134,9 @@ impl<E: Env> Partition<E> {
 
     /// Advances the start of the log for a DeleteRecords request.
     pub fn delete_records(&mut self, work: &mut Work<E>, order: DeleteRecords) {
+        if self.head().is_some() {
+            return self.delete_tiered_records(work, order);
+        }
         let has_followers = self.registration.replicas.len() > 1;
         let deadline = has_followers.then(|| work.deadline(order.timeout_ms.into()));
         let token = self.requests.add(Request::Deletion(order.reply), deadline);
@@ -204,7 +207,7 @@ impl<E: Env> Partition<E> {
                 },
             });
         }
-        let log_start = self.replica.log_start();
+        let log_start = self.log_start();
         let _ = reply.send(result.map(|appended| Produced {
             appended,
             log_start,

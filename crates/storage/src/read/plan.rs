@@ -128,7 +128,9 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> ReadPlan<D> {
-    fn memory(chunks: Vec<Bytes>, rest: Option<Rest>) -> ReadPlan<D> {
+    /// A plan for whole batches that are in memory.
+    #[must_use]
+    pub fn memory(chunks: Vec<Bytes>, rest: Option<Rest>) -> ReadPlan<D> {
         ReadPlan {
             size_hint: chunks.iter().map(Bytes::len).sum(),
             rest,

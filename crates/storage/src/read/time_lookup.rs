@@ -408,13 +408,13 @@ impl<D: Disk> MaxTimePlan<D> {
 }
 
 /// The first record with the largest time.
-fn latest(found: impl IntoIterator<Item = Option<TimestampOffset>>) -> Option<TimestampOffset> {
+pub fn latest(found: impl IntoIterator<Item = Option<TimestampOffset>>) -> Option<TimestampOffset> {
     (found.into_iter().flatten()).min_by_key(|it| (Reverse(it.timestamp), it.offset))
 }
 
 /// A record of a batch.
 #[derive(Clone, Copy)]
-enum Wanted {
+pub enum Wanted {
     /// The first one with this time or a later one, from this offset on.
     First(TimestampMs, Offset),
     /// The one with the largest time between these offsets.
@@ -422,7 +422,9 @@ enum Wanted {
 }
 
 impl Wanted {
-    async fn find(
+    /// # Errors
+    /// [`ReadError::Faulty`] if the records cannot be decompressed.
+    pub async fn find(
         self,
         batch: Batch,
         decompressed_max: usize,

@@ -79,6 +79,17 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> AbortedPlan<D> {
+    /// A plan for a read from `from` up to `upto`. `entries` are sorted by their ends.
+    #[must_use]
+    pub fn among(entries: &[TxnEntry], from: Offset, upto: NextOffset) -> AbortedPlan<D> {
+        AbortedPlan {
+            from,
+            upto,
+            closed: Vec::new(),
+            active: overlapping(entries, from, upto).collect(),
+        }
+    }
+
     /// All aborted transactions. Indexes that are not in memory yet are not kept there.
     ///
     /// # Errors

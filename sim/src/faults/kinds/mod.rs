@@ -1,6 +1,7 @@
 //! The list of all kinds of faults. Each has a file, and implements [`Kind`].
 
 mod bit_rot;
+mod bucket_outage;
 mod clean_restart;
 mod clock_rate;
 mod crash_loop;
@@ -52,6 +53,7 @@ use std::fmt::{self, Debug, Display, Formatter};
 use serde::{Deserialize, Serialize};
 
 pub use self::bit_rot::BitRot;
+pub use self::bucket_outage::BucketOutage;
 pub use self::clean_restart::CleanRestart;
 pub use self::clock_rate::ClockRate;
 pub use self::crash_loop::CrashLoop;
@@ -150,4 +152,5 @@ faults! {
     ReplaceDisk(ReplaceDisk),
     LoseNode,
     Ambush(Ambush),
+    BucketOutage(BucketOutage),
 }

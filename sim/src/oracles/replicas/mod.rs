@@ -35,6 +35,8 @@ pub struct Terms {
     /// There were more faults than the promise covers: this node may lead without all committed
     /// records.
     pub may_lose_committed: bool,
+    /// The bucket has the records before this offset, so no replica needs them.
+    pub tiered_end: i64,
 }
 
 /// What an event means for the answers that clients have got, or will get.
@@ -115,6 +117,14 @@ impl Register {
     #[must_use]
     pub fn committed_epoch(&self, base: i64) -> Option<i32> {
         self.committed.get(&base).map(|it| it.epoch)
+    }
+
+    /// Whether this batch is committed, with the checksum that its leader has reported.
+    #[must_use]
+    pub fn has_committed(&self, header: &records::BatchHeader) -> bool {
+        let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+        self.committed_epoch(base) == Some(epoch)
+            && (self.originals.get(&(base, epoch))).is_some_and(|it| it.crc == header.crc)
     }
 
     /// Whether `other` has the committed batch that follows the log of `node`, which has only committed ones.
@@ -583,7 +593,7 @@ impl Register {
         let was_out =
             |node: &BrokerId| before.is_some_and(|before| before.isr.iter().all(|it| it != *node));
         for node in members.isr.iter().filter(was_out) {
-            self.joins(node, members.leader, judge);
+            self.joins(node, members.leader, terms, judge);
             self.copies
                 .entry(node)
                 .and_modify(|copy| copy.is_suspect &= copy.high_watermark < end.max(1));
@@ -591,12 +601,12 @@ impl Register {
     }
 
     /// As a leader, a member of the ISR would delete on all replicas what lies before its log start.
-    fn joins(&self, node: BrokerId, leader: BrokerId, judge: &mut Judge) {
+    fn joins(&self, node: BrokerId, leader: BrokerId, terms: Terms, judge: &mut Judge) {
         let copies = self.copies.get(&node).zip(self.copies.get(&leader));
         let Some((copy, leader)) = copies.filter(|_| self.leader() == Some(leader)) else {
             return;
         };
-        let mut kept = self.committed.range(leader.start..);
+        let mut kept = self.committed.range(leader.start.max(terms.tiered_end)..);
         let skipped = kept.find(|(_, batch)| copy.skips(**batch));
         judge.check("X10", skipped.is_none(), || {
             format!(
@@ -630,7 +640,8 @@ impl Register {
             ..Consequences::default()
         };
         let missing = self.committed.iter().find(|(base, batch)| {
-            !copy.has(**base, **batch) || (terms.may_lose_committed && copy.skips(**batch))
+            let is_skipped = copy.skips(**batch) && batch.next > terms.tiered_end;
+            !copy.has(**base, **batch) || (terms.may_lose_committed && is_skipped)
         });
         judge.check(
             self.id("R2", "K5"),

@@ -157,6 +157,12 @@ impl Bucket {
         self.settled().0.node_access.insert(node, access);
     }
 
+    /// Stores an object at once, as another program would.
+    pub fn insert(&self, key: &str, bytes: Bytes) {
+        let (mut state, now_ns) = self.settled();
+        state.contents.send(now_ns, key, Some(bytes));
+    }
+
     /// Loses an object without a trace. Returns whether it existed.
     pub fn lose(&self, key: &str) -> bool {
         let (mut state, _) = self.settled();

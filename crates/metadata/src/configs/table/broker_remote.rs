@@ -3,8 +3,28 @@
 use super::prelude::*;
 
 keys! {
+    hidden "ottla.objects.url" String null [NonEmpty] High ReadOnly
+        "The bucket for tiered topics: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER. All nodes need the same one. Keys and endpoints come from the provider's environment variables." Implemented;
+    hidden "ottla.objects.credentials" String "keys" [OneOf(&["keys", "role"])] Medium ReadOnly
+        "With role, a node without keys in its environment uses the role of its machine, container or pod." Implemented;
+    hidden "ottla.objects.cache.bytes" Long "134217728" [AtLeast(0)] Medium ReadOnly
+        "The memory for records from the bucket, with those that are read ahead." Implemented;
+    hidden "ottla.objects.chunk.bytes" Long "33554432" [Between(1, 134217728)] Medium ClusterWide
+        "A leader uploads records when so many bytes of a partition wait. A lower segment.bytes or local.retention.bytes of the topic takes precedence." Implemented;
+    hidden "ottla.objects.chunk.ms" Long "900000" [AtLeast(1)] Medium ClusterWide
+        "A leader uploads records that have waited so long. A lower segment.ms or local.retention.ms of the topic takes precedence." Implemented;
+    hidden "ottla.objects.request.timeout.ms" Long "30000" [Between(1, 3600000)] Low ReadOnly
+        "How long a request to the bucket may take. An upload may take four times as long." Implemented;
+    hidden "ottla.objects.snapshot.interval.ms" Long "60000" [AtLeast(1)] Low ClusterWide
+        "How often the active controller uploads the metadata, if they have changed." Implemented;
+    hidden "ottla.objects.snapshot.retention.ms" Long "3600000" [AtLeast(0)] Low ClusterWide
+        "How long the bucket keeps older metadata, and with them the objects of deleted records." Implemented;
+    hidden "ottla.objects.sweep.interval.ms" Long "600000" [AtLeast(1)] Low ClusterWide
+        "How often the active controller lists the bucket, and deletes the objects that nothing needs." Implemented;
+    hidden "ottla.objects.adopt" Boolean "false" [Any] Low ClusterWide
+        "Whether the cluster may delete objects from before its restore, or from before a recovery of its quorum." Partly("It counts only if it is set for all brokers at runtime.");
     "remote.log.storage.system.enable" Boolean "false" [Any] Medium ReadOnly
-        "Whether tiered storage is there at all." Refused(TIER);
+        "Whether tiered storage is there at all." Refused("Set ottla.objects.url instead.");
     "remote.log.storage.manager.class.name" String null [NonEmpty] Medium ReadOnly
         "The Java class that stores segments elsewhere." Refused(JVM);
     "remote.log.storage.manager.class.path" String null [Any] Medium ReadOnly
@@ -26,7 +46,7 @@ keys! {
     hidden "remote.log.index.file.cache.ttl.ms" Long "900000" [AtLeast(-1)] Low ReadOnly
         "How long such indexes are kept." NoEffect(TIER);
     "remote.log.manager.task.interval.ms" Long "30000" [AtLeast(1)] Low ReadOnly
-        "How often the broker looks for segments to move." NoEffect(TIER);
+        "How often the broker looks for segments to move." NoEffect("Ottla looks each second. ottla.objects.chunk.bytes and ottla.objects.chunk.ms decide when it uploads.");
     hidden "remote.log.manager.task.retry.backoff.ms" Long "500" [AtLeast(1)] Low ReadOnly
         "How long to wait after a failed move at first." NoEffect(TIER);
     hidden "remote.log.manager.task.retry.backoff.max.ms" Long "30000" [AtLeast(1)] Low ReadOnly
@@ -42,13 +62,13 @@ keys! {
     "remote.log.manager.follower.thread.pool.size" Int "2" [AtLeast(1)] Medium ClusterWide
         "Threads that work for followers." NoEffect(TIER);
     "remote.log.manager.copy.max.bytes.per.second" Long "9223372036854775807" [AtLeast(1)] Medium ClusterWide
-        "How fast segments are copied away." NoEffect(TIER);
+        "How fast segments are copied away." Implemented;
     "remote.log.manager.copy.quota.window.num" Int "11" [AtLeast(1)] Medium ReadOnly
         "How many samples that rate is averaged over." NoEffect(TIER);
     "remote.log.manager.copy.quota.window.size.seconds" Int "1" [AtLeast(1)] Medium ReadOnly
         "The length of such a sample." NoEffect(TIER);
     "remote.log.manager.fetch.max.bytes.per.second" Long "9223372036854775807" [AtLeast(1)] Medium ClusterWide
-        "How fast segments are read from elsewhere." NoEffect(TIER);
+        "How fast segments are read from elsewhere." Implemented;
     "remote.log.manager.fetch.quota.window.num" Int "11" [AtLeast(1)] Medium ReadOnly
         "How many samples that rate is averaged over." NoEffect(TIER);
     "remote.log.manager.fetch.quota.window.size.seconds" Int "1" [AtLeast(1)] Medium ReadOnly
@@ -58,13 +78,13 @@ keys! {
     "remote.log.reader.max.pending.tasks" Int "100" [AtLeast(1)] Medium ReadOnly
         "How many such reads may wait." NoEffect(TIER);
     "remote.fetch.max.wait.ms" Int "500" [AtLeast(1)] Medium ClusterWide
-        "How long a fetch waits for records from elsewhere." NoEffect(TIER);
+        "How long a fetch waits for records from elsewhere." NoEffect("A fetch waits for the bucket as it waits for new records.");
     "remote.list.offsets.request.timeout.ms" Long "30000" [AtLeast(1)] Medium ClusterWide
-        "How long an offset lookup waits for remote storage." NoEffect(TIER);
+        "How long an offset lookup waits for remote storage." Implemented;
     "log.local.retention.bytes" Long "-2" [AtLeast(-2)] Medium ClusterWide
-        "How much of a tiered log stays on the local disk; -2 follows log.retention.bytes." NoEffect(TIER);
+        "How much of a tiered log stays on the local disk; -2 follows log.retention.bytes." Implemented;
     "log.local.retention.ms" Long "-2" [AtLeast(-2)] Medium ClusterWide
-        "How long a tiered log stays on the local disk; -2 follows log.retention.ms." NoEffect(TIER);
+        "How long a tiered log stays on the local disk; -2 follows log.retention.ms." Implemented;
     "follower.fetch.last.tiered.offset.enable" Boolean "false" [Any] Medium ClusterWide
-        "Whether a new follower starts where tiered storage ends." NoEffect(TIER);
+        "Whether a new follower starts where tiered storage ends." NoEffect("In Ottla it always does.");
 }

@@ -15,6 +15,8 @@ keys! {
         "The level at which the broker compresses with zstd." Implemented;
     "delete.retention.ms" Long "86400000" [AtLeast(0)] Medium ClusterWide
         "How long a compacted log keeps its tombstones." Implemented;
+    hidden "diskless.enable" Boolean "false" [Any] Medium ClusterWide
+        "Whether records go to the bucket instead of the disks." Refused("Ottla has no diskless topics yet. With remote.storage.enable=true, records move to the bucket after they are committed.");
     hidden "errors.deadletterqueue.group.enable" Boolean "false" [Any] Medium ClusterWide
         "Whether share groups may write dead letters to this topic." Implemented;
     "file.delete.delay.ms" Long "60000" [AtLeast(0)] Medium ClusterWide
@@ -32,9 +34,9 @@ keys! {
     "leader.replication.throttled.replicas" List "" [ThrottledReplicas] Medium ClusterWide
         "Which replicas are sent no faster than leader.replication.throttled.rate, as partition:broker." Implemented;
     "local.retention.bytes" Long "-2" [AtLeast(-2)] Medium ClusterWide
-        "How much of a tiered log stays on the local disk; -2 follows retention.bytes." NoEffect(TIER);
+        "How much of a tiered log stays on the local disk; -2 follows retention.bytes." Implemented;
     "local.retention.ms" Long "-2" [AtLeast(-2)] Medium ClusterWide
-        "How long a tiered log stays on the local disk; -2 follows retention.ms." NoEffect(TIER);
+        "How long a tiered log stays on the local disk; -2 follows retention.ms." Implemented;
     "max.compaction.lag.ms" Long "9223372036854775807" [AtLeast(1)] Medium ClusterWide
         "How long a record may stay uncompacted at most." Implemented;
     "max.message.bytes" Int "1048588" [AtLeast(0)] Medium ClusterWide
@@ -62,11 +64,11 @@ keys! {
     "preallocate" Boolean "false" [Any] Medium ClusterWide
         "Whether a new segment's file is given its full size at once." Implemented;
     "remote.log.copy.disable" Boolean "false" [Any] Medium ClusterWide
-        "Whether no further segments of a tiered log are copied away." NoEffect(TIER);
+        "Whether no further segments of a tiered log are copied away." Implemented;
     "remote.log.delete.on.disable" Boolean "false" [Any] Medium ClusterWide
-        "Whether turning tiered storage off deletes what lies elsewhere." NoEffect(TIER);
+        "Whether turning tiered storage off deletes what lies elsewhere." Implemented;
     "remote.storage.enable" Boolean "false" [Any] Medium ClusterWide
-        "Whether the topic's old segments go to tiered storage." Refused("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.");
+        "Whether the topic's old segments go to tiered storage." Partly("Each node needs ottla.objects.url. As in Kafka, the topic cannot be compacted.");
     "retention.bytes" Long "-1" [Any] Medium ClusterWide
         "How large a partition may grow before its oldest segments are deleted; -1 means no limit." Implemented;
     "retention.ms" Long "604800000" [AtLeast(-1)] Medium ClusterWide

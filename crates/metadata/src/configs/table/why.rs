@@ -14,5 +14,5 @@ pub(super) const REPORTERS: &str =
 pub(super) const CONTROLLERS: &str = "The quorum uses only the first one.";
 pub(super) const TEST: &str = "It exists for the tests of Apache Kafka.";
 pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";
-pub(super) const TIER: &str = "Tiered storage comes later.";
+pub(super) const TIER: &str = "Ottla has tiered storage built in: see ottla.objects.url.";
 pub(super) const KERBEROS: &str = "Ottla has no Kerberos.";

@@ -16,7 +16,7 @@ use crate::schemas::SchemasConfig;
 use crate::settings::{Origin, Settings};
 
 /// Only the owner can use the files and directories that this process creates from now on.
-pub(crate) fn keep_new_files_private() {
+pub fn keep_new_files_private() {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
 }
 

@@ -20,7 +20,8 @@ use security::sasl::Mechanism;
 use super::{Settings, cluster};
 use crate::schemas::SchemasConfig;
 
-pub(crate) use exposure::{keep_new_files_private, securing_lines};
+pub use exposure::keep_new_files_private;
+pub(crate) use exposure::securing_lines;
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const TOKEN_VALIDATOR: &str =

@@ -1,0 +1,63 @@
+//! What a node shows about its bucket, in the metrics and as a finding.
+
+use env::Env;
+use serde::{Deserialize, Serialize};
+use tier::meter::OPERATIONS;
+
+use crate::context::Context;
+
+/// Counts are since the start of the node. Uploads are those of the partitions that it leads.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BucketStatus {
+    /// `ottla.objects.url`
+    pub url: String,
+    pub requests: Vec<StoreRequests>,
+    pub deleted_objects: u64,
+    pub cache_bytes: u64,
+    /// About the size of the records that the bucket lacks.
+    pub upload_lag_bytes: u64,
+    /// For how long the oldest upload has been due.
+    pub upload_late_ms: u64,
+    /// Partitions whose uploads cannot go on, as `TOPIC_ID:PARTITION`, each with the reason.
+    pub stuck_uploads: Vec<(String, String)>,
+    /// The keys of objects that reads have found missing or damaged, each with the reason.
+    pub broken_objects: Vec<(String, String)>,
+}
+
+/// The requests of one kind.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoreRequests {
+    pub operation: String,
+    pub count: u64,
+    pub errors: u64,
+    pub bytes: u64,
+    /// The error of the last one, if that has failed lately.
+    pub failure: Option<String>,
+}
+
+/// `None` on a node without a bucket.
+pub(super) fn status<E: Env>(context: &Context<E>) -> Option<BucketStatus> {
+    let tiers = context.shards.tiers.as_ref()?;
+    let (readings, uploads) = (tiers.cache.bucket.meter.readings(), tiers.status().clone());
+    let requests = OPERATIONS.into_iter().zip(readings.requests);
+    let requests = requests.map(|(operation, it)| StoreRequests {
+        operation: operation.to_owned(),
+        count: it.count,
+        errors: it.errors,
+        bytes: it.bytes,
+        failure: it.failure,
+    });
+    let stuck = (uploads.stuck.into_iter())
+        .map(|(id, why)| (format!("{}:{}", id.topic_id, id.partition.0), why));
+    let url = context.config.static_configs.get("ottla.objects.url");
+    Some(BucketStatus {
+        url: url.cloned().unwrap_or_default(),
+        requests: requests.collect(),
+        deleted_objects: readings.deleted_objects,
+        cache_bytes: tiers.cache.bytes() as u64,
+        upload_lag_bytes: uploads.lag_bytes,
+        upload_late_ms: uploads.late_ms,
+        stuck_uploads: stuck.collect(),
+        broken_objects: readings.broken.into_iter().collect(),
+    })
+}

@@ -1,0 +1,86 @@
+//! The part of `ottla doctor cluster` about the bucket. A cluster without one gets no line.
+
+use std::collections::BTreeMap;
+
+use admin::cluster::findings::Findings;
+use admin::progress::bytes;
+use anyhow::Result;
+use broker::findings::{BUCKET, BucketStatus};
+use client::Admin;
+use env_tokio::TokioEnv;
+
+use super::Checks;
+use super::cluster::brokers;
+
+const CHECK: &str = "bucket";
+/// An upload that has been due for longer is worth a warning.
+const LATE_MS: u64 = 300_000;
+
+pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
+    let mut all = BTreeMap::new();
+    for id in brokers(admin).await? {
+        let findings = Findings::ask(admin, id, &[BUCKET])
+            .await
+            .and_then(Result::ok);
+        let status = findings.and_then(|it| it.json::<Option<BucketStatus>>(BUCKET));
+        all.extend(status.flatten().map(|it| (id, it)));
+    }
+    let Some(first) = all.values().next() else {
+        return Ok(());
+    };
+    // Only those that the user may see have a name.
+    let topics = admin.list_topics().await.unwrap_or_default();
+    let name = |partition: &str| {
+        let (id, index) = partition.rsplit_once(':').unwrap_or_default();
+        let topic = topics.iter().find(|it| it.id.to_string() == id);
+        topic.map_or(partition.to_owned(), |it| format!("{}-{index}", it.name))
+    };
+    let before = checks.0.len();
+    for (id, status) in &all {
+        if status.url.trim_end_matches('/') != first.url.trim_end_matches('/') {
+            let what = format!(
+                "broker {id} uses {}, and another one {}",
+                status.url, first.url
+            );
+            checks.fail(CHECK, what, "give all nodes the same ottla.objects.url");
+        }
+        let mut requests = status.requests.iter();
+        if let Some((operation, why)) =
+            requests.find_map(|it| Some((&it.operation, it.failure.as_ref()?)))
+        {
+            let next = "the broker keeps trying; until then new records stay on its disks, and old ones cannot be read";
+            checks.fail(
+                CHECK,
+                format!("broker {id}: a {operation} request has failed: {why}"),
+                next,
+            );
+        }
+        for (key, why) in &status.broken_objects {
+            let next = "`ottla objects verify` names its records: bring the object back, or delete them with `ottla topic trim`";
+            checks.fail(CHECK, format!("broker {id}: the object {key} {why}"), next);
+        }
+        for (partition, why) in &status.stuck_uploads {
+            let what = format!("broker {id} cannot upload {}", name(partition));
+            checks.fail(CHECK, what, why.as_str());
+        }
+        if status.upload_late_ms > LATE_MS {
+            let (seconds, lag) = (
+                status.upload_late_ms / 1_000,
+                bytes(status.upload_lag_bytes),
+            );
+            let what =
+                format!("broker {id}: an upload has been due for {seconds} s, and {lag} wait");
+            let next = "the disks fill up meanwhile: check the bandwidth and remote.log.manager.copy.max.bytes.per.second";
+            checks.warn(CHECK, what, next);
+        }
+    }
+    if checks.0.len() == before {
+        let requests = || all.values().flat_map(|it| &it.requests);
+        let count: u64 = requests().map(|it| it.count).sum();
+        let errors: u64 = requests().map(|it| it.errors).sum();
+        let lag = bytes(all.values().map(|it| it.upload_lag_bytes).sum());
+        let url = &first.url;
+        checks.ok(CHECK, format!("{url} works: {errors} of {count} requests have failed, and {lag} wait for their upload"));
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! `ottla objects`: the bucket of tiered topics. These commands read the bucket itself, and need no node.
+
+mod restore;
+mod usage;
+mod verify;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use admin::exit::{self, Exit, Failure};
+use admin::output::{Output, Time};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use env::Env;
+use env::objects::{ErrorKind, Refusal};
+use env_tokio::TokioEnv;
+use metadata::Image;
+use node::settings::{Settings, Sources, bucket};
+use tier::key::{self, SnapshotKey};
+use tier::{Bucket, TierError};
+use types::Uuid;
+
+pub use restore::Restored;
+pub use usage::Usage;
+pub use verify::Verified;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUESTS_AT_ONCE: usize = 32;
+
+/// Examine the bucket of tiered topics, or found a new cluster from it.
+#[derive(Debug, Args)]
+pub struct ObjectsArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Usage(usage::ShowUsage),
+    Verify(verify::Verify),
+    Restore(restore::Restore),
+}
+
+pub fn run(args: &ObjectsArgs, output: Output) -> Result<Exit> {
+    match &args.command {
+        Command::Usage(args) => usage::run(args, output),
+        Command::Verify(args) => verify::run(args, output),
+        Command::Restore(args) => restore::run(args, output),
+    }
+}
+
+#[derive(Debug, Args)]
+struct Location {
+    /// The bucket, as in ottla.objects.url [default: that of the configuration].
+    #[arg(value_name = "URL")]
+    url: Option<String>,
+    /// Only the cluster with this space, as `ottla objects usage` shows it.
+    #[arg(long, value_name = "SPACE", value_parser = parse_space)]
+    space: Option<Uuid>,
+    #[command(flatten)]
+    sources: Sources,
+}
+
+fn parse_space(text: &str) -> Result<Uuid, &'static str> {
+    let digits = text.trim_end_matches('/').trim_start_matches(key::PREFIX);
+    let space = key::parse_hex(digits).filter(|_| digits.len() == 32);
+    space.ok_or("a space has 32 hex digits; `ottla objects usage` lists them")
+}
+
+impl Location {
+    fn settings(&self, more: &[(&'static str, Option<String>)]) -> Result<Settings> {
+        let url = [(bucket::URL, self.url.clone())];
+        let settings = self.sources.gather(&[&url, more].concat())?;
+        settings.check(false).map_err(exit::configuration)?;
+        Ok(settings)
+    }
+
+    fn prefix(&self) -> String {
+        self.space.map_or(key::PREFIX.to_owned(), key::folder_of)
+    }
+
+    /// The newest metadata of the one cluster that is meant.
+    async fn newest(&self, bucket: &Bucket) -> Result<(SnapshotKey, Image)> {
+        let prefix = self.space.map_or(key::PREFIX.to_owned(), key::snapshots_of);
+        let snapshots = bucket.snapshots(&prefix).await.map_err(failure)?;
+        let newest = BTreeMap::from_iter(snapshots.into_iter().map(|it| (it.space, it)));
+        let key = match Vec::from_iter(newest.into_values())[..] {
+            [key] => key,
+            [] => {
+                let what = "the bucket has no metadata of such a cluster";
+                let next = "check the URL with its prefix; a cluster uploads its metadata once it has a tiered topic";
+                return Err(Failure::new(Exit::NotFound, what).next(next).into());
+            }
+            ref several => {
+                let each = |it: &SnapshotKey| {
+                    format!(
+                        "{} (last written {})",
+                        key::hex(it.space),
+                        Time(it.written_at.0).utc()
+                    )
+                };
+                let list = Vec::from_iter(several.iter().map(each)).join(", ");
+                let what = format!("the bucket has the spaces of several clusters: {list}");
+                return Err(Failure::usage(what)
+                    .next("choose one with `--space SPACE`")
+                    .into());
+            }
+        };
+        Ok((key, bucket.read_snapshot(key).await.map_err(failure)?))
+    }
+}
+
+fn open(env: &TokioEnv, settings: &Settings) -> Result<Bucket> {
+    let store = bucket::open(settings).map_err(exit::configuration)?;
+    let missing =
+        || Failure::usage("no bucket is named").next("add its URL, or `--config FILE` of a node");
+    Ok(Bucket::new(
+        store.ok_or_else(missing)?,
+        env.clock(),
+        TIMEOUT,
+    ))
+}
+
+fn failure(error: TierError) -> Failure {
+    let TierError::Store(error) = error else {
+        return Failure::new(Exit::Failed, error.to_string());
+    };
+    let exit = match error.kind {
+        ErrorKind::Refused(Refusal::Credentials) => Exit::NotAuthorised,
+        ErrorKind::Refused(Refusal::NoBucket) => Exit::NotFound,
+        _ => Exit::Failed,
+    };
+    let failure = Failure::new(exit, format!("reading the bucket: {}", error.message));
+    error.remedy.into_iter().fold(failure, Failure::next)
+}

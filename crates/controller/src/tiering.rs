@@ -1,0 +1,157 @@
+//! Tiered topics: who may have one, and the heads of their partitions.
+//!
+//! Each partition of a topic with `remote.storage.enable=true` has a head, and no other partition has
+//! one. The first such topic raises `ottla.objects.version`, which keeps out nodes without a bucket.
+
+use std::collections::BTreeMap;
+
+use metadata::bucket::{Head, HeadChange, NO_HEAD, Spaces};
+use metadata::features::{OBJECTS_VERSION, supports};
+use metadata::{ConfigResource, Delta, PartitionRegistration, ResourceType, TopicImage, names};
+use protocol::alter_partition_request::PartitionData;
+use protocol::{FeatureLevelRecord, Str};
+use types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid, mutant, sometimes};
+
+use crate::Controller;
+use crate::draft::Draft;
+use crate::error::Refused;
+
+/// Kafka's message.
+const NO_BUCKET: &str = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
+
+fn is_true(configs: &BTreeMap<Str, Str>, key: &str) -> bool {
+    (configs.get(key)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+}
+
+fn invalid(why: impl Into<String>) -> Result<(), Refused> {
+    Err(Refused::new(ErrorCode::INVALID_CONFIG, why))
+}
+
+impl Controller {
+    /// Checks the settings that a topic is to have.
+    pub(crate) fn check_tiering(
+        &self,
+        topic: &str,
+        then: &BTreeMap<Str, Str>,
+    ) -> Result<(), Refused> {
+        let was_tiered = (self.image.topic(topic)).is_some_and(|it| it.config.tiering.is_some());
+        match (was_tiered, is_true(then, "remote.storage.enable")) {
+            (true, false) if !is_true(then, "remote.log.delete.on.disable") => invalid(
+                "Turning remote.storage.enable off deletes the records that only the bucket has. To do \
+                 that, also set remote.log.delete.on.disable=true. To keep them and only stop the \
+                 uploads, set remote.log.copy.disable=true instead.",
+            ),
+            (false, true) if !supports(self.features, OBJECTS_VERSION, 1) => invalid(NO_BUCKET),
+            (false, true) if names::is_internal(topic) => {
+                invalid(format!("{topic} is an internal topic, and cannot be tiered."))
+            }
+            (false, true) if self.image.feature_level(OBJECTS_VERSION) == 0 => {
+                self.check_nodes(OBJECTS_VERSION, 1).or_else(|why| {
+                    invalid(format!(
+                        "Each node must run with ottla.objects.url before a topic can be tiered. {why} of {OBJECTS_VERSION}."
+                    ))
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a default of brokers that would compact a tiered topic.
+    pub(crate) fn check_tiering_defaults(&self, then: &BTreeMap<Str, Str>) -> Result<(), Refused> {
+        if !then
+            .get("log.cleanup.policy")
+            .is_some_and(|it| it.contains("compact"))
+        {
+            return Ok(());
+        }
+        let follows_default = |topic: &TopicImage| {
+            let resource = ConfigResource::new(ResourceType::Topic, topic.name.clone());
+            !self.image.configs(&resource).contains_key("cleanup.policy")
+        };
+        let mut topics = self.image.topics();
+        match topics.find(|it| it.config.tiering.is_some() && follows_default(it)) {
+            Some(topic) => invalid(format!(
+                "The tiered topic {} cannot be compacted: set cleanup.policy=delete on it first.",
+                topic.name
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Completes a draft that may have added partitions, or changed the settings of topics.
+    pub(crate) fn follow_tiering(&self, draft: &mut Draft) {
+        if !supports(self.features, OBJECTS_VERSION, 1) {
+            return;
+        }
+        let delta = Delta::between(&self.image, draft.image());
+        let created = delta.created.into_iter().map(|new| (None, new));
+        let changed = (delta.changed.into_iter()).map(|(old, new)| (old.config.tiering, new));
+        for (before, topic) in created.chain(changed) {
+            let uploads = topic.config.tiering.map(|it| it.uploads);
+            for (index, partition) in topic.partitions.iter() {
+                let head = match (partition.head.as_deref(), uploads) {
+                    (None, Some(_)) => Head::empty(self.next_version(draft)),
+                    (Some(_), None) => Head::empty(NO_HEAD),
+                    // No upload that began under the other setting may succeed.
+                    (Some(head), Some(_)) if before.map(|it| it.uploads) != uploads => Head {
+                        version: self.next_version(draft),
+                        ..*head
+                    },
+                    _ => continue,
+                };
+                draft.push(head.to_record(topic.id_of(*index)).into());
+            }
+        }
+    }
+
+    /// Gives the cluster a space in the bucket, if it has none.
+    fn next_version(&self, draft: &mut Draft) -> i64 {
+        if let Some(spaces) = draft.image().spaces() {
+            return spaces.last_version + 1;
+        }
+        let level = FeatureLevelRecord {
+            name: Str::from_static(OBJECTS_VERSION),
+            feature_level: 1,
+        };
+        let spaces = Spaces {
+            own: self.fresh_ids().next(),
+            ..Spaces::default()
+        };
+        draft.extend(vec![level.into(), spaces.to_record().into()]);
+        spaces.last_version + 1
+    }
+}
+
+/// A leader has uploaded records, or deletes some.
+pub(crate) fn change_head<'a>(
+    draft: &'a mut Draft,
+    sender: BrokerId,
+    topic_id: Uuid,
+    asked: &PartitionData,
+) -> Result<&'a PartitionRegistration, ErrorCode> {
+    let index = asked.partition_index;
+    let change = HeadChange::decode(asked.ottla_head.clone()).ok_or(ErrorCode::INVALID_REQUEST)?;
+    let (_, partition) = draft.find(topic_id, index)?;
+    // The next leader has compared its log with the head of its election.
+    let leads = (partition.leader, partition.leader_epoch.0) == (sender, asked.leader_epoch);
+    if !leads && !mutant!("OBJ-deposed-uploader") {
+        sometimes!(Rare: "a replaced leader tries to change a head");
+        return Err(ErrorCode::FENCED_LEADER_EPOCH);
+    }
+    let outdated = ErrorCode::INVALID_UPDATE_VERSION;
+    let (old, spaces) = (partition.head.as_deref().zip(draft.image().spaces())).ok_or(outdated)?;
+    let new = old
+        .after(&change, spaces.last_version + 1)
+        .ok_or(outdated)?;
+    if new != *old {
+        let partition = PartitionIndex(index);
+        draft.push(
+            new.to_record(TopicPartition {
+                topic_id,
+                partition,
+            })
+            .into(),
+        );
+    }
+    Ok(draft.find(topic_id, index)?.1)
+}

@@ -1,0 +1,373 @@
+//! What the metadata log knows about the bucket: a [`Head`] for each tiered partition, and the
+//! [`Spaces`] in which the cluster has objects (docs/internals/object-storage.md).
+//!
+//! A leader uploads objects, and then asks the controller to change the head. Each object has a *stamp*:
+//! the version of the head on which its writer built. The controller accepts a new manifest only on
+//! that version. So an object can never be committed once the version has risen, and [`Spaces::is_garbage`]
+//! needs no clock. `specs/src/sweeps.rs` checks this rule.
+
+use std::sync::Arc;
+
+use protocol::{MetadataRecord, OttlaBucketRecord, OttlaHeadRecord};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, TopicPartition, Uuid, mutant};
+
+use crate::{Image, ImageError};
+
+/// The cluster-wide setting that lets sweeps delete objects in [`Spaces::earlier`].
+pub const ADOPT: &str = "ottla.objects.adopt";
+/// The version in a record that removes a head.
+pub const NO_HEAD: i64 = -1;
+
+/// Identifies an object among those of its partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ObjectId {
+    pub space: Uuid,
+    pub stamp: i64,
+    /// Random, so that no key is used twice.
+    pub nonce: u64,
+}
+
+/// Names a manifest, a page or the footer of a chunk, and proves its content.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct IndexRef {
+    pub id: ObjectId,
+    pub bytes: u32,
+    pub crc: u32,
+}
+
+/// The part of a partition that is in the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Head {
+    /// Rises with each new manifest. No two heads of a cluster ever have the same version.
+    pub version: i64,
+    /// `None` before the first upload.
+    pub manifest: Option<IndexRef>,
+    /// The records before it are deleted, in both tiers. It can be after `end`.
+    pub start: Offset,
+    /// The end of the uploaded records.
+    pub end: NextOffset,
+    /// The leader epoch of the last uploaded batch.
+    pub last_epoch: LeaderEpoch,
+    /// The leader's log end when the uploads began. A replica may have deleted records before it on
+    /// purpose, because it did not know yet that they would be uploaded.
+    pub unprotected_end: NextOffset,
+    /// The size of the batches in the chunks after `start`. It can be too high after DeleteRecords.
+    pub bytes: u64,
+    /// No uploaded record is later.
+    pub max_timestamp: TimestampMs,
+}
+
+/// What a leader asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum HeadChange {
+    /// Replaces the head, if that still has the same version.
+    Extend(Head),
+    /// Deletes the records before `start`. `bytes` is what remains of the head with this `version`.
+    Trim {
+        start: Offset,
+        version: i64,
+        bytes: u64,
+    },
+}
+
+impl Head {
+    /// The head of a partition without uploads.
+    #[must_use]
+    pub fn empty(version: i64) -> Head {
+        Head {
+            version,
+            manifest: None,
+            start: Offset(0),
+            end: NextOffset(0),
+            last_epoch: LeaderEpoch::NONE,
+            unprotected_end: NextOffset(0),
+            bytes: 0,
+            max_timestamp: TimestampMs::NONE,
+        }
+    }
+
+    #[must_use]
+    pub fn has_records(&self) -> bool {
+        self.start.is_before(self.end)
+    }
+
+    /// Whether the bucket has records of the partition, whose replica starts at `local_start`.
+    #[must_use]
+    pub fn precedes(&self, local_start: Offset) -> bool {
+        let local_start = local_start.end_before();
+        let is_deleted = self.end < local_start && local_start <= self.unprotected_end;
+        self.has_records() && !is_deleted
+    }
+
+    /// The first offset that clients can read.
+    #[must_use]
+    pub fn log_start(&self, local_start: Offset) -> Offset {
+        match self.precedes(local_start) {
+            true => self.start,
+            false => self.start.max(local_start),
+        }
+    }
+
+    /// The first offset that waits for its upload. `None` if neither tier has the records after `end`.
+    #[must_use]
+    pub fn next_upload(&self, local_start: Offset) -> Option<Offset> {
+        let end = self.end.position();
+        match self.precedes(local_start) {
+            true => (local_start <= end).then_some(end),
+            false => Some(self.start.max(local_start)),
+        }
+    }
+
+    /// The head after a change, or `None` if the change is outdated. `next_version` was never used.
+    #[must_use]
+    pub fn after(&self, change: &HeadChange, next_version: i64) -> Option<Head> {
+        let mut head = match *change {
+            HeadChange::Extend(new) => {
+                let is_current = new.version == self.version
+                    && new.manifest.is_some_and(|it| it.id.stamp == self.version)
+                    && new.end > self.end;
+                let head = Head {
+                    version: next_version,
+                    start: new.start.max(self.start),
+                    ..new
+                };
+                (is_current || mutant!("OBJ-stale-manifest")).then_some(head)?
+            }
+            HeadChange::Trim {
+                start,
+                version,
+                bytes,
+            } => {
+                // A failed upload of these records is never repeated, so only this frees its objects.
+                let skips_records = start > self.start.max(self.end.position());
+                Head {
+                    version: if skips_records {
+                        next_version
+                    } else {
+                        self.version
+                    },
+                    start: start.max(self.start),
+                    bytes: if version == self.version {
+                        bytes
+                    } else {
+                        self.bytes
+                    },
+                    ..*self
+                }
+            }
+        };
+        if !head.has_records() {
+            head.bytes = 0;
+        }
+        Some(head)
+    }
+
+    #[must_use]
+    pub fn to_record(&self, partition: TopicPartition) -> OttlaHeadRecord {
+        let manifest = self.manifest.unwrap_or_default();
+        OttlaHeadRecord {
+            topic_id: partition.topic_id,
+            partition_id: partition.partition.0,
+            version: self.version,
+            log_start: self.start.0,
+            tiered_end: self.end.0,
+            last_epoch: self.last_epoch.0,
+            unprotected_end: self.unprotected_end.0,
+            record_bytes: self.bytes.cast_signed(),
+            max_timestamp: self.max_timestamp.0,
+            manifest_space: manifest.id.space,
+            manifest_stamp: manifest.id.stamp,
+            manifest_nonce: manifest.id.nonce.cast_signed(),
+            manifest_bytes: manifest.bytes.cast_signed(),
+            manifest_crc: manifest.crc.cast_signed(),
+        }
+    }
+
+    #[must_use]
+    pub fn from_record(record: &OttlaHeadRecord) -> Head {
+        let manifest = IndexRef {
+            id: ObjectId {
+                space: record.manifest_space,
+                stamp: record.manifest_stamp,
+                nonce: record.manifest_nonce.cast_unsigned(),
+            },
+            bytes: record.manifest_bytes.cast_unsigned(),
+            crc: record.manifest_crc.cast_unsigned(),
+        };
+        Head {
+            version: record.version,
+            manifest: (manifest.bytes > 0).then_some(manifest),
+            start: Offset(record.log_start),
+            end: NextOffset(record.tiered_end),
+            last_epoch: LeaderEpoch(record.last_epoch),
+            unprotected_end: NextOffset(record.unprotected_end),
+            bytes: record.record_bytes.cast_unsigned(),
+            max_timestamp: TimestampMs(record.max_timestamp),
+        }
+    }
+}
+
+impl HeadChange {
+    /// The field `ottla_head` of AlterPartition. It is a head record, which has no manifest for a trim.
+    #[must_use]
+    pub fn encode(&self, partition: TopicPartition) -> bytes::Bytes {
+        let head = match *self {
+            HeadChange::Extend(head) => head,
+            HeadChange::Trim {
+                start,
+                version,
+                bytes,
+            } => Head {
+                start,
+                bytes,
+                ..Head::empty(version)
+            },
+        };
+        let record = MetadataRecord::from(head.to_record(partition));
+        record.encode(0).expect("the record has only numbers")
+    }
+
+    #[must_use]
+    pub fn decode(bytes: bytes::Bytes) -> Option<HeadChange> {
+        let Ok(MetadataRecord::OttlaHeadRecord(record)) = MetadataRecord::decode(bytes) else {
+            return None;
+        };
+        let head = Head::from_record(&record);
+        Some(match head.manifest {
+            Some(_) => HeadChange::Extend(head),
+            None => HeadChange::Trim {
+                start: head.start,
+                version: head.version,
+                bytes: head.bytes,
+            },
+        })
+    }
+}
+
+/// The folders of the bucket in which a cluster has objects.
+///
+/// The versions of heads mean something only within one history of the metadata log. So a restore and a
+/// forced recovery of the quorum each begin a new space.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Spaces {
+    /// New objects go here. It is random.
+    pub own: Uuid,
+    /// Manifests can also name objects in these.
+    pub earlier: Vec<Uuid>,
+    /// The highest version that any head has had.
+    pub last_version: i64,
+}
+
+impl Spaces {
+    /// Whether no later state of the metadata can need an object. `head` is that of its partition in the
+    /// same state as `self`, and `is_named` says whether that head needs the object.
+    #[must_use]
+    pub fn is_garbage(
+        &self,
+        id: ObjectId,
+        head: Option<&Head>,
+        is_named: bool,
+        adopts: bool,
+    ) -> bool {
+        if id.space != self.own {
+            return adopts && self.earlier.contains(&id.space) && !is_named;
+        }
+        match head {
+            Some(_) if mutant!("OBJ-sweeps-uploads") => !is_named,
+            Some(head) => id.stamp < head.version && !is_named,
+            // A higher stamp belongs to a head that this state does not know yet.
+            None => id.stamp <= self.last_version || mutant!("OBJ-sweeps-new-topics"),
+        }
+    }
+
+    /// The spaces of a history that branches off here.
+    #[must_use]
+    pub fn branch(&self, own: Uuid) -> Spaces {
+        Spaces {
+            own,
+            earlier: [&self.earlier[..], &[self.own]].concat(),
+            last_version: self.last_version,
+        }
+    }
+
+    #[must_use]
+    pub fn to_record(&self) -> OttlaBucketRecord {
+        OttlaBucketRecord {
+            space: self.own,
+            earlier_spaces: self.earlier.clone(),
+            last_version: self.last_version,
+        }
+    }
+
+    fn from_record(record: &OttlaBucketRecord) -> Spaces {
+        Spaces {
+            own: record.space,
+            earlier: record.earlier_spaces.clone(),
+            last_version: record.last_version,
+        }
+    }
+}
+
+impl Image {
+    /// `None` until the first topic is tiered.
+    #[must_use]
+    pub fn spaces(&self) -> Option<&Spaces> {
+        self.spaces.as_ref()
+    }
+
+    /// `None` unless the partition is tiered.
+    #[must_use]
+    pub fn head(&self, partition: TopicPartition) -> Option<&Head> {
+        let topic = self.topic_by_id(partition.topic_id)?;
+        topic.partition(partition.partition.0)?.head.as_deref()
+    }
+
+    /// The heads of all tiered partitions.
+    pub fn heads(&self) -> impl Iterator<Item = (TopicPartition, &Head)> {
+        self.topics().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.filter_map(|(index, it)| Some((topic.id_of(*index), it.head.as_deref()?)))
+        })
+    }
+
+    /// Whether [`ADOPT`] is set. A node's file does not count, because it outlives a recovery.
+    #[must_use]
+    pub fn adopts_objects(&self) -> bool {
+        let value = self.layers().of_all_brokers().get(ADOPT);
+        value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// Changes a record of [`Image::records`] for a history that branches off into the space `own`.
+    /// Returns `None` if that history must not have the record.
+    #[must_use]
+    pub fn branch_record(mut record: MetadataRecord, own: Uuid) -> Option<MetadataRecord> {
+        match &mut record {
+            MetadataRecord::OttlaBucketRecord(it) => {
+                *it = Spaces::from_record(it).branch(own).to_record();
+            }
+            // The lost history may have uploaded more, so a gap after this head is no deletion.
+            MetadataRecord::OttlaHeadRecord(it) => it.unprotected_end = 0,
+            MetadataRecord::ConfigRecord(it) if *it.name == *ADOPT => return None,
+            _ => {}
+        }
+        Some(record)
+    }
+
+    pub(crate) fn set_spaces(&mut self, record: &OttlaBucketRecord) {
+        self.spaces = Some(Spaces::from_record(record));
+    }
+
+    pub(crate) fn set_head(&mut self, record: &OttlaHeadRecord) -> Result<(), ImageError> {
+        let (topic_id, index) = (record.topic_id, record.partition_id);
+        let missing = |what| ImageError::Missing { what };
+        let old = (self.topic_by_id(topic_id)).and_then(|topic| topic.partition(index));
+        let old = old.ok_or_else(|| missing(format!("partition {topic_id}:{index}")))?;
+        let mut new = crate::PartitionRegistration::clone(old);
+        let spaces = self.spaces.as_mut();
+        let spaces = spaces.ok_or_else(|| missing("a space in the bucket".into()))?;
+        spaces.last_version = spaces.last_version.max(record.version);
+        new.head = (record.version != NO_HEAD).then(|| Arc::new(Head::from_record(record)));
+        self.insert_partition(topic_id, index, new);
+        Ok(())
+    }
+}

@@ -1,0 +1,30 @@
+//! Metrics of the bucket, on nodes that have one.
+
+use broker::findings::{BucketStatus, StoreRequests};
+
+use super::text::{Labels, Text};
+
+pub(super) fn write(text: &mut Text, bucket: &BucketStatus) {
+    let labelled = |it: &'_ StoreRequests| (Labels::of("operation", &it.operation), it.clone());
+    let requests = Vec::from_iter(bucket.requests.iter().map(labelled));
+    let help = "Requests to the bucket. Each try counts.";
+    (text.counter("ottla_objects_requests_total", help)).of(&requests, |it| it.count);
+    let help = "Requests to the bucket that have failed or timed out.";
+    (text.counter("ottla_objects_errors_total", help)).of(&requests, |it| it.errors);
+    let help = "Bytes that were uploaded or downloaded.";
+    (text.counter("ottla_objects_bytes_total", help)).of(&requests, |it| it.bytes);
+    let help = "1 if the last request of this kind has failed.";
+    (text.gauge("ottla_objects_failing", help)).of(&requests, |it| u8::from(it.failure.is_some()));
+    let help = "Objects that the sweeps of this node have deleted.";
+    (text.counter("ottla_objects_deleted_total", help)).set(bucket.deleted_objects);
+    let help = "Memory for records and indexes from the bucket.";
+    (text.gauge("ottla_objects_cache_bytes", help)).set(bucket.cache_bytes);
+    let help = "Bytes of led partitions that wait for their upload.";
+    (text.gauge("ottla_objects_upload_lag_bytes", help)).set(bucket.upload_lag_bytes);
+    let help = "For how long the oldest upload has been due.";
+    (text.gauge("ottla_objects_upload_late_seconds", help)).set(bucket.upload_late_ms as f64 / 1e3);
+    let help = "Led partitions whose uploads cannot go on without an operator, up to 20.";
+    (text.gauge("ottla_objects_stuck_uploads", help)).set(bucket.stuck_uploads.len());
+    let help = "Objects that reads have found missing or damaged, up to 20.";
+    (text.gauge("ottla_objects_broken", help)).set(bucket.broken_objects.len());
+}

@@ -1,0 +1,196 @@
+//! A manifest lists the chunks of a partition. Each upload writes a new one, so the older chunks move to
+//! *pages*, which later manifests share.
+//!
+//! Deleted records need no new manifest: an extent that ends at or before the start of the head counts as
+//! absent, and its objects may be gone.
+
+use bytes::{BufMut, Bytes};
+use metadata::bucket::{IndexRef, ObjectId};
+use partition::{EpochCache, EpochEntry, ProducerRow};
+use records::crc32c;
+use storage::producer_snapshot;
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, Uuid, Wall};
+
+use super::{Cursor, begin, put_bytes, put_list};
+
+const MAGIC: &[u8; 4] = b"OTMF";
+const PAGE_MAGIC: &[u8; 4] = b"OTPG";
+
+/// The records of a chunk, or those of all chunks of a page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// The footer of the chunk, or the page.
+    pub index: IndexRef,
+    pub from: Offset,
+    pub end: NextOffset,
+    /// The size of the batches. In a chunk, the footer follows them.
+    pub bytes: u64,
+    pub max_timestamp: TimestampMs,
+    /// What `retention.ms` goes by: the largest timestamp, or without one the time of the upload.
+    pub newest: Wall,
+}
+
+impl Extent {
+    /// The extents from the one that has `offset` on.
+    #[must_use]
+    pub fn from_offset(extents: &[Extent], offset: Offset) -> &[Extent] {
+        &extents[extents.partition_point(|it| !offset.is_before(it.end))..]
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        let IndexRef { id, bytes, crc } = self.index;
+        out.put_slice(&id.space.0);
+        out.put_i64(id.stamp);
+        out.put_u64(id.nonce);
+        out.put_u32(bytes);
+        out.put_u32(crc);
+        out.put_i64(self.from.0);
+        out.put_i64(self.end.0);
+        out.put_u64(self.bytes);
+        out.put_i64(self.max_timestamp.0);
+        out.put_i64(self.newest.0);
+    }
+
+    fn get(cursor: &mut Cursor) -> Option<Extent> {
+        let id = ObjectId {
+            space: Uuid(cursor.array()?),
+            stamp: cursor.i64()?,
+            nonce: cursor.i64()?.cast_unsigned(),
+        };
+        let extent = Extent {
+            index: IndexRef {
+                id,
+                bytes: cursor.u32()?,
+                crc: cursor.u32()?,
+            },
+            from: Offset(cursor.i64()?),
+            end: NextOffset(cursor.i64()?),
+            bytes: u64::try_from(cursor.i64()?).ok()?,
+            max_timestamp: TimestampMs(cursor.i64()?),
+            newest: Wall(cursor.i64()?),
+        };
+        extent.from.is_before(extent.end).then_some(extent)
+    }
+}
+
+/// Whether there is neither a gap nor an overlap.
+fn are_consecutive<'a>(extents: impl Iterator<Item = &'a Extent>) -> bool {
+    extents.is_sorted_by(|a, b| a.end.position() == b.from)
+}
+
+/// Older chunks of a manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    pub chunks: Vec<Extent>,
+}
+
+impl Page {
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = begin(PAGE_MAGIC);
+        put_list(&mut out, &self.chunks, Extent::put);
+        out.into()
+    }
+
+    #[must_use]
+    pub fn decode(bytes: Bytes) -> Option<Page> {
+        let mut cursor = Cursor::begin(bytes, PAGE_MAGIC)?;
+        let chunks = cursor.list(Extent::get)?;
+        let page = are_consecutive(chunks.iter()).then_some(Page { chunks })?;
+        cursor.finish(page)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Manifest {
+    pub pages: Vec<Extent>,
+    /// They follow the last page.
+    pub chunks: Vec<Extent>,
+    pub epochs: EpochCache,
+    /// The batches that producers may still retry, for a leader that starts anew after the last chunk. The
+    /// transactions of all chunks are decided, so none of them is open.
+    pub producers: Vec<ProducerRow>,
+}
+
+impl Manifest {
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = begin(MAGIC);
+        put_list(&mut out, &self.pages, Extent::put);
+        put_list(&mut out, &self.chunks, Extent::put);
+        put_list(&mut out, self.epochs.entries(), |entry, out| {
+            out.put_i32(entry.epoch.0);
+            out.put_i64(entry.start.0);
+        });
+        put_bytes(
+            &mut out,
+            &producer_snapshot::encode(self.producers.iter().copied()),
+        );
+        out.into()
+    }
+
+    #[must_use]
+    pub fn decode(bytes: Bytes) -> Option<Manifest> {
+        let mut cursor = Cursor::begin(bytes, MAGIC)?;
+        let manifest = Manifest {
+            pages: cursor.list(Extent::get)?,
+            chunks: cursor.list(Extent::get)?,
+            epochs: EpochCache::from_entries(cursor.list(|it| {
+                Some(EpochEntry {
+                    epoch: LeaderEpoch(it.i32()?),
+                    start: Offset(it.i64()?),
+                })
+            })?),
+            producers: producer_snapshot::decode(&cursor.bytes()?)?,
+        };
+        let is_whole = are_consecutive(manifest.pages.iter().chain(&manifest.chunks));
+        cursor.finish(manifest).filter(|_| is_whole)
+    }
+
+    /// Drops the extents and the epochs before `start`.
+    pub fn trim(&mut self, start: Offset) {
+        self.pages.retain(|it| start.is_before(it.end));
+        self.chunks.retain(|it| start.is_before(it.end));
+        self.epochs.truncate_from_start(start);
+    }
+
+    /// Adds a chunk with the epochs of its batches.
+    ///
+    /// # Panics
+    /// If it does not begin where the last one ends.
+    pub fn push(&mut self, chunk: Extent, epochs: &[EpochEntry]) {
+        let last = self.chunks.last().or(self.pages.last());
+        assert!(
+            are_consecutive(last.into_iter().chain([&chunk])),
+            "{chunk:?} follows {last:?}"
+        );
+        self.chunks.push(chunk);
+        for entry in epochs {
+            self.epochs.assign(entry.epoch, entry.start);
+        }
+    }
+
+    /// Moves the oldest `count` chunks to a page, if there are more. Returns the page for its upload.
+    pub fn split_page(&mut self, count: usize, id: ObjectId) -> Option<Bytes> {
+        if self.chunks.len() <= count {
+            return None;
+        }
+        let page = Page {
+            chunks: self.chunks.drain(..count).collect(),
+        };
+        let (bytes, chunks) = (page.encode(), page.chunks.iter());
+        self.pages.push(Extent {
+            index: IndexRef {
+                id,
+                bytes: bytes.len() as u32,
+                crc: crc32c(&bytes),
+            },
+            from: page.chunks.first()?.from,
+            end: page.chunks.last()?.end,
+            bytes: chunks.clone().map(|it| it.bytes).sum(),
+            max_timestamp: chunks.clone().map(|it| it.max_timestamp).max()?,
+            newest: chunks.map(|it| it.newest).max()?,
+        });
+        Some(bytes)
+    }
+}

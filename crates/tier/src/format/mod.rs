@@ -1,0 +1,71 @@
+//! The bytes of the objects. Numbers are big-endian, and a list begins with its length.
+//!
+//! Each format begins with four letters and a version. The decoders return `None` for anything else, never
+//! panic, and check each length before they allocate memory for it.
+
+mod chunk;
+mod manifest;
+pub mod snapshot;
+
+use bytes::{Buf, BufMut, Bytes};
+
+pub use chunk::{Block, BlockEntry, Chunk, ChunkBuilder, Footer};
+pub use manifest::{Extent, Manifest, Page};
+
+const VERSION: u8 = 1;
+
+fn begin(magic: &[u8; 4]) -> Vec<u8> {
+    [&magic[..], &[VERSION]].concat()
+}
+
+fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&T, &mut Vec<u8>)) {
+    out.put_u32(u32::try_from(items.len()).expect("an object has less than 4 GiB"));
+    items.iter().for_each(|item| put(item, out));
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.put_u32(u32::try_from(bytes.len()).expect("an object has less than 4 GiB"));
+    out.put_slice(bytes);
+}
+
+struct Cursor(Bytes);
+
+impl Cursor {
+    fn begin(mut bytes: Bytes, magic: &[u8; 4]) -> Option<Cursor> {
+        let start = begin(magic);
+        bytes
+            .starts_with(&start)
+            .then(|| Cursor(bytes.split_off(start.len())))
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let mut array = [0; N];
+        self.0.try_copy_to_slice(&mut array).ok()?;
+        Some(array)
+    }
+
+    fn u32(&mut self) -> Option<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    fn i32(&mut self) -> Option<i32> {
+        self.array().map(i32::from_be_bytes)
+    }
+
+    fn i64(&mut self) -> Option<i64> {
+        self.array().map(i64::from_be_bytes)
+    }
+
+    fn bytes(&mut self) -> Option<Bytes> {
+        let len = self.u32()? as usize;
+        (len <= self.0.len()).then(|| self.0.split_to(len))
+    }
+
+    fn list<T>(&mut self, item: impl Fn(&mut Cursor) -> Option<T>) -> Option<Vec<T>> {
+        (0..self.u32()?).map(|_| item(self)).collect()
+    }
+
+    fn finish<T>(self, value: T) -> Option<T> {
+        self.0.is_empty().then_some(value)
+    }
+}

@@ -1,0 +1,37 @@
+//! The records of tiered topics in a bucket (docs/internals/object-storage.md).
+//!
+//! ```text
+//! head (metadata log) --> manifest --> pages --> chunks: blocks of batches, and a footer
+//! ```
+//!
+//! Each arrow carries a checksum, so nothing that the store returns is trusted. This crate knows no
+//! replicas. `shard` decides what is uploaded, and the controller changes the heads.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | [`key`] | the names of objects |
+//! | [`mod@format`] | the bytes of chunks, manifests, pages and metadata snapshots |
+//! | `bucket`, [`meter`] | checked reads and writes, and the counts of their requests |
+//! | `read` | the cache, reads by offset, searches by time, and retention |
+//! | [`inventory`] | which objects a state of the metadata needs, and whether they are sound |
+//! | [`sweep`] | uploads metadata snapshots, and deletes the objects that nothing needs |
+//! | [`restore`] | the metadata of a new cluster, from a snapshot |
+
+pub mod key;
+
+pub mod format;
+
+mod bucket;
+pub mod meter;
+
+mod read;
+
+pub mod inventory;
+pub mod restore;
+pub mod sweep;
+
+pub use bucket::{Bucket, Part, TierError};
+pub use read::cache::{Cache, Downloads, Lookup, Waiter};
+pub use read::records::TieredBatches;
+pub use read::retention::Retention;
+pub use read::search::{TieredSearch, TimeGoal};

@@ -1,0 +1,221 @@
+//! The active controller uploads snapshots of the metadata, and deletes the objects that nothing needs.
+//!
+//! An object goes only if [`Spaces::is_garbage`] says so **both for the oldest kept snapshot and for the
+//! committed metadata**. Each verdict is final, however old its state is. So a replaced controller, a stale
+//! listing and a delete that arrives late all do no harm. The snapshot keeps what a restore or a slow reader
+//! needs. The metadata protect the records even if somebody has put a wrong snapshot there.
+//!
+//! Clocks only decide how long snapshots are kept.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use env::{Clock, Entropy, Env, Spawner};
+use flow::reminder::Reminder;
+use flow::wait::pause;
+use metadata::Image;
+use metadata::bucket::Spaces;
+use rand_core::Rng;
+use types::{Mono, NextOffset, TopicPartition, mutant, sometimes};
+
+use crate::format::snapshot;
+use crate::inventory::Inventory;
+use crate::key::{self, Key, ObjectKey, SnapshotKey};
+use crate::{Bucket, TierError};
+
+const LOGGER: &str = "ottla_broker::objects";
+
+/// How often a node looks whether it has become the active controller, or its settings have changed.
+const CHECK_MS: i64 = 1_000;
+/// Stores list in the order of the keys, so a sweep needs the inventory of one partition at a time.
+const INVENTORIES_MAX: usize = 16;
+
+/// Runs until the task is aborted. `image` returns the committed metadata if this node is the active
+/// controller. A long sweep does not delay the snapshots.
+pub async fn run<E: Env>(env: &E, bucket: &Bucket, image: impl Fn() -> Option<Arc<Image>> + Sync) {
+    let image = || image().filter(|it| it.spaces().is_some());
+    futures_util::future::join(
+        upload_snapshots(env, bucket, &image),
+        sweep_often(env, bucket, &image),
+    )
+    .await;
+}
+
+/// Waits until this node is the active controller, and `interval_ms` have passed.
+async fn await_turn<E: Env>(
+    env: &E,
+    image: &impl Fn() -> Option<Arc<Image>>,
+    interval_ms: impl Fn(&Image) -> i64,
+) -> Arc<Image> {
+    let since = env.clock().mono();
+    loop {
+        let pause_ms = image().map_or(CHECK_MS, |it| interval_ms(&it).clamp(1, CHECK_MS));
+        pause(env, pause_ms).await;
+        if let Some(image) =
+            image().filter(|it| env.clock().mono() >= since.after_ms(interval_ms(it)))
+        {
+            return image;
+        }
+    }
+}
+
+async fn upload_snapshots<E: Env>(
+    env: &E,
+    bucket: &Bucket,
+    image: &impl Fn() -> Option<Arc<Image>>,
+) {
+    let (mut random, mut uploaded) = (env.entropy().stream("snapshots", 0), NextOffset(0));
+    let mut warning: Reminder = Reminder::default();
+    let mut is_first = true;
+    loop {
+        // The first snapshot comes at once, because the bucket is of no use without one.
+        let interval_ms = |it: &Image| match is_first {
+            true => it
+                .broker_config()
+                .objects
+                .snapshot_interval_ms
+                .min(CHECK_MS),
+            false => it.broker_config().objects.snapshot_interval_ms,
+        };
+        let image = await_turn(env, image, interval_ms).await;
+        is_first = false;
+        let Some(spaces) = image.spaces().filter(|_| image.position().0 > uploaded) else {
+            continue;
+        };
+        let key = SnapshotKey {
+            space: spaces.own,
+            end: image.position().0,
+            written_at: env.clock().wall(),
+            nonce: random.next_u64(),
+        };
+        let bytes = env
+            .spawner()
+            .offload("bucket snapshot", move || snapshot::encode(&image));
+        match bucket.put(&key, bytes.await).await {
+            Ok(()) => uploaded = key.end,
+            Err(error) if warning.rings(env.clock().mono()) => {
+                tracing::warn!(target: LOGGER, event = "bucket_failed", %error,
+                    "the metadata cannot be uploaded: trying again");
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+async fn sweep_often<E: Env>(env: &E, bucket: &Bucket, image: &impl Fn() -> Option<Arc<Image>>) {
+    let (mut warning, mut first_seen) = (<Reminder>::default(), BTreeMap::new());
+    loop {
+        let image = await_turn(env, image, |it| {
+            it.broker_config().objects.sweep_interval_ms
+        })
+        .await;
+        if let Err(error) = sweep(env, bucket, &image, &mut first_seen).await
+            && warning.rings(env.clock().mono())
+        {
+            tracing::warn!(target: LOGGER, event = "sweep_failed", %error,
+                "objects of deleted records stay in the bucket for now");
+        }
+    }
+}
+
+/// Deletes the snapshots that are too old, and then the objects that the others do not need.
+///
+/// # Errors
+/// The store fails, or an index is missing or damaged. The other partitions are swept all the same.
+async fn sweep<E: Env>(
+    env: &E,
+    bucket: &Bucket,
+    image: &Image,
+    first_seen: &mut BTreeMap<SnapshotKey, Mono>,
+) -> Result<(), TierError> {
+    let Some(spaces) = image.spaces() else {
+        return Ok(());
+    };
+    let mut snapshots = bucket.snapshots(&key::snapshots_of(spaces.own)).await?;
+    snapshots.retain(|it| it.end <= image.position().0);
+    let kept_ms = image.broker_config().objects.snapshot_retention_ms;
+    let (now, wall) = (env.clock().mono(), env.clock().wall());
+    let seen = |key: &SnapshotKey| (*key, first_seen.get(key).copied().unwrap_or(now));
+    *first_seen = snapshots.iter().map(seen).collect();
+    // The clock of its writer can have been far ahead.
+    let is_old = |it: &SnapshotKey| {
+        wall.0.saturating_sub(it.written_at.0) >= kept_ms || now >= first_seen[it].after_ms(kept_ms)
+    };
+    // The newest of the old ones stays, because it was the state when the kept time began.
+    let outdated = snapshots.iter().rposition(is_old).unwrap_or(0);
+    let Some(oldest) = snapshots.get(outdated) else {
+        return Ok(());
+    };
+    let oldest = bucket.read_snapshot(*oldest).await?;
+    bucket
+        .delete(&Vec::from_iter(
+            snapshots[..outdated].iter().map(ToString::to_string),
+        ))
+        .await?;
+
+    let adopts = image.adopts_objects();
+    let mut judges = [&oldest, image].map(|image| Judge {
+        bucket,
+        image,
+        adopts,
+        inventories: BTreeMap::new(),
+        error: None,
+    });
+    let first = usize::from(mutant!("OBJ-ignores-snapshots"));
+    let adopted = spaces.earlier.iter().filter(|_| adopts);
+    for space in std::iter::once(&spaces.own).chain(adopted) {
+        let (folder, mut cursor) = (key::folder_of(*space), Some(None));
+        while let Some(page) = bucket.list_page(&folder, &mut cursor).await? {
+            let mut garbage = Vec::new();
+            for object in page {
+                let is_garbage = match Key::parse(&object.key) {
+                    Some(Key::Object(key)) => {
+                        judges[first].is_garbage(key).await && judges[1].is_garbage(key).await
+                    }
+                    Some(Key::Snapshot(key)) => adopts && spaces.earlier.contains(&key.space),
+                    None => mutant!("OBJ-sweeps-foreign-keys"),
+                };
+                garbage.extend(is_garbage.then_some(object.key));
+            }
+            sometimes!(Uncommon: "a sweep deletes objects" if !garbage.is_empty());
+            if !mutant!("OBJ-keeps-garbage") {
+                bucket.delete(&garbage).await?;
+            }
+        }
+    }
+    judges
+        .into_iter()
+        .find_map(|it| it.error)
+        .map_or(Ok(()), Err)
+}
+
+/// Decides for one state of the metadata.
+struct Judge<'a> {
+    bucket: &'a Bucket,
+    image: &'a Image,
+    adopts: bool,
+    /// `None` if it cannot be read.
+    inventories: BTreeMap<TopicPartition, Option<Inventory>>,
+    error: Option<TierError>,
+}
+
+impl Judge<'_> {
+    async fn is_garbage(&mut self, key: ObjectKey) -> bool {
+        let (head, adopts) = (self.image.head(key.partition), self.adopts);
+        let verdict = |spaces: &Spaces, is_named| spaces.is_garbage(key.id, head, is_named, adopts);
+        let Some(spaces) = self.image.spaces().filter(|it| verdict(it, false)) else {
+            return false;
+        };
+        let Some(head) = head else { return true };
+        if !self.inventories.contains_key(&key.partition) {
+            if self.inventories.len() == INVENTORIES_MAX {
+                self.inventories.pop_first();
+            }
+            let read = Inventory::of(self.bucket, key.partition, head).await;
+            let inventory = read.map_err(|error| self.error = Some(error)).ok();
+            self.inventories.insert(key.partition, inventory);
+        }
+        let inventory = self.inventories[&key.partition].as_ref();
+        inventory.is_some_and(|it| verdict(spaces, it.keys.contains(&key)))
+    }
+}

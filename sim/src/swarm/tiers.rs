@@ -1,0 +1,69 @@
+//! Gives a scenario a bucket, and makes its topics tiered. The clients stay as they are.
+
+use world::seed::{ChaCha8Rng, Draw};
+
+use super::text;
+use crate::cluster::has_full_disk;
+use crate::faults::kinds::BucketOutage;
+use crate::faults::{Planned, Target};
+use crate::scenario::{Bucket, Scenario, TIERED};
+
+/// An old node cannot have a bucket, and a disk that stays full needs deletions that do not wait for one.
+pub(super) fn suits(scenario: &Scenario) -> bool {
+    !scenario.cluster.begins_old && !has_full_disk(scenario)
+}
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    scenario.bucket = Some(Bucket {
+        latency_ms: rng.magnitude(1, 60),
+        faults: rng.coin(),
+    });
+    let cluster = &mut scenario.cluster;
+    cluster.segment_bytes_max = cluster
+        .segment_bytes_max
+        .min(rng.magnitude(1_000, 20_000) as u32);
+    let mut set = |key: &str, value: u64| cluster.configs.insert(key.to_owned(), text(value));
+    set("log.retention.check.interval.ms", rng.magnitude(200, 1_000));
+    set("log.local.retention.bytes", rng.magnitude(1, 4_000) - 1);
+    set("ottla.objects.chunk.bytes", rng.magnitude(300, 20_000));
+    set("ottla.objects.chunk.ms", rng.magnitude(100, 1_500));
+    set("ottla.objects.cache.bytes", rng.magnitude(20_000, 1 << 20));
+    set("ottla.objects.request.timeout.ms", rng.between(300, 1_500));
+    set(
+        "ottla.objects.snapshot.interval.ms",
+        rng.magnitude(300, 3_000),
+    );
+    set(
+        "ottla.objects.snapshot.retention.ms",
+        rng.magnitude(1, 2_000),
+    );
+    set("ottla.objects.sweep.interval.ms", rng.magnitude(200, 2_000));
+    if rng.chance(300_000) {
+        // Also the active segment goes.
+        set("log.local.retention.ms", rng.magnitude(100, 1_000));
+    }
+    for (index, topic) in scenario.topics.iter_mut().enumerate() {
+        if index == 0 || rng.chance(700_000) {
+            topic.configs.insert(TIERED.to_owned(), text(true));
+            if rng.chance(200_000) && !topic.synced {
+                // The leader can lose what it has uploaded.
+                topic.configs.insert("segment.ms".to_owned(), text(100));
+            }
+        }
+    }
+    for _ in 0..rng.below(3) {
+        let outage = BucketOutage {
+            ms: rng.magnitude(100, 4_000),
+            refuses: rng.chance(300_000),
+        };
+        scenario.faults.push(Planned {
+            at_ms: rng.below(scenario.storm_ms),
+            on: if rng.coin() {
+                Target::All
+            } else {
+                Target::Leader(rng.index(8))
+            },
+            fault: outage.into(),
+        });
+    }
+}
