@@ -17,6 +17,7 @@ use super::process::{DiskIn, Server};
 use super::supervisor::Site;
 use super::{Fault, Planned};
 use crate::cluster::CLUSTER;
+use crate::oracles::about;
 
 const META: &str = "/data/meta.properties";
 const OTHER_CLUSTER: &str = "wsLCwsLCwsLCwsLCwsLCwg";
@@ -189,6 +190,7 @@ fn judge_empty(world: &World, site: &Site, server: &Server) {
     };
     for key in keys {
         let same = told && line(&text, key) == line(&own, key);
+        let _about = about::node(server.id);
         site.history.judge("L14", !same, || {
             format!("on an empty disk the broker says of itself {text:?}, as on its own")
         });

@@ -9,6 +9,7 @@ use world::World;
 use super::process::Server;
 use super::supervisor::Site;
 use crate::history::METADATA;
+use crate::oracles::about;
 use crate::scenario::{Cluster, Role};
 
 /// Enough for the founding, and for a broker to register.
@@ -53,6 +54,7 @@ pub fn found_again(
         site.history.exercised("founded-again");
         let (after, serves) = (logs_of(world, server), server.state().is_serving);
         site.history.judge("C6", after == before && !serves, || {
+            let _about = about::node(server.id);
             let id = server.id.0;
             format!("node {id} follows a new quorum with the old cluster id: it had {before:?}, and has {after:?}")
         });

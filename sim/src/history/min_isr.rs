@@ -6,6 +6,7 @@ use partition::{Effect, Replica};
 use types::{BrokerId, ErrorCode};
 
 use super::Inner;
+use crate::oracles::about;
 use crate::oracles::log::show;
 
 impl Inner {
@@ -54,6 +55,7 @@ impl Inner {
                 });
                 let due = min_isr.min(complete.len()).min(new.replication_factor());
                 self.judge.check("R21", kept.count() >= due, || {
+                    let _about = about::partition(at);
                     format!(
                         "{} has fewer than {due} candidates: it goes from {old:?} to {new:?}",
                         show(at)
@@ -85,6 +87,7 @@ impl Inner {
         {
             self.judge
                 .check("R7", now.isr.len() < now.replication_factor(), || {
+                    let _about = about::partition(at);
                     format!(
                         "{} refuses a write for a lack of replicas, and has {now:?}",
                         show(at)

@@ -10,6 +10,7 @@ use world::{HarmLog, SeenAt};
 
 use super::{History, Inner};
 use crate::damage::{Hidden, Marks};
+use crate::oracles::about;
 use crate::oracles::log::{Expected, LogOracle, partition_in, show};
 use crate::oracles::replicas::{Register, Terms};
 use crate::scenario::node_id;
@@ -199,6 +200,7 @@ impl Inner {
     }
 
     fn check_log(&mut self, id: BrokerId, at: TopicPartition, event: &SeenAt, harmed: Marks) {
+        let _about = about::partition(at);
         let topic = self.topics.get(&at.topic_id);
         let expected = Expected {
             synced: topic.is_none_or(|topic| topic.synced),
@@ -378,6 +380,7 @@ impl Inner {
             };
             let better = new.replicas.iter().find(is_better);
             self.judge.check("R2", better.is_none(), || {
+                let _about = about::partition(*at);
                 format!(
                     "{}: node {} is elected, although {better:?} has more committed records",
                     show(*at),
@@ -500,6 +503,7 @@ impl History {
 
     /// The node's process has ended with an error. Only its disk may be the reason.
     pub fn gave_up(&self, node: BrokerId, was_serving: bool, error: &str) {
+        let _about = about::node(node);
         let mut inner = self.lock();
         let known = inner.nodes.entry(node).or_default();
         // A full disk can prevent a start, but must not end a node.

@@ -8,6 +8,7 @@ use types::{BrokerId, TopicPartition, Uuid};
 
 use super::{History, Inner, TopicFacts, partition_of};
 use crate::damage::Hidden;
+use crate::oracles::about;
 use crate::oracles::producer::{Sequenced, judge_first_batches, judge_log};
 use crate::oracles::reads::ReadBatch;
 use crate::payload::{self, Stamp};
@@ -81,6 +82,7 @@ impl Inner {
 impl History {
     /// Checks that an answer has the name or the id of the requested topic.
     pub fn is_of(&self, topic: &TopicFacts, name: &str, id: Uuid) {
+        let _about = about::topic(&topic.name);
         let named = name.is_empty() || name == topic.name;
         let holds = named && (id.is_zero() || id == topic.id);
         self.judge("W9", holds, || {
@@ -123,6 +125,7 @@ impl History {
             .filter(|_| inner.shows_written_records(at));
         if let Some(acked) = inner.must_be_visible(at, asked).max(awaited) {
             inner.judge.check("W5", acked < high_watermark, || {
+                let _about = about::record(at, acked);
                 format!("{at:?} offset {acked} was acknowledged before a fetch whose session stays at {high_watermark}")
             });
         }
@@ -130,6 +133,7 @@ impl History {
 
     /// A fetch from `from` failed with `OFFSET_OUT_OF_RANGE`.
     pub fn out_of_range(&self, at: TopicPartition, from: i64) {
+        let _about = about::record(at, from);
         let mut inner = self.lock();
         let harmed = inner.harmed(at);
         let deleted = inner.deleted_before.get(&at).is_some_and(|to| from < *to);
@@ -150,6 +154,7 @@ impl History {
         let inner = &mut *inner;
         if let Some(acked) = inner.must_be_visible(at, asked) {
             inner.judge.check("W6", acked < end, || {
+                let _about = about::record(at, acked);
                 format!(
                     "{at:?} has nothing from {end} on, but {acked} was acknowledged before the fetch"
                 )
@@ -161,6 +166,7 @@ impl History {
         let start = inner.deleted_before.get(&at).copied().unwrap_or(0);
         for offset in inner.ledger.promised(&at, end).filter(|at| *at >= start) {
             inner.judge.check("W10", read.contains(&offset), || {
+                let _about = about::record(at, offset);
                 format!("{at:?} was read up to {end} without {offset}, which was acknowledged")
             });
         }
@@ -223,6 +229,7 @@ impl History {
 
     /// Checks the answer to a fetch.
     pub fn fetched(&self, answer: &Answer) -> Got {
+        let _about = about::partition(answer.at);
         let mut batches = Vec::new();
         let mut stamps = Vec::new();
         let mut wrong = None;
@@ -258,6 +265,7 @@ impl History {
         } = &mut *inner;
         if let Some(acked) = visible {
             judge.check("W5", acked < answer.high_watermark, || {
+                let _about = about::record(answer.at, acked);
                 format!(
                     "{:?} offset {acked} was acknowledged before a fetch that is told {}",
                     answer.at, answer.high_watermark
@@ -324,6 +332,7 @@ impl History {
 
     /// Checks a partition that was read from start to end.
     pub fn audited(&self, at: TopicPartition, audit: &Audit) {
+        let _about = about::partition(at);
         let mut inner = self.lock();
         let inner = &mut *inner;
         let harmed = inner.harmed(at);

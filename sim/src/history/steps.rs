@@ -11,6 +11,7 @@ use refinement::{Environment, Fault, Refusal};
 use types::{BrokerId, TopicPartition};
 
 use super::{History, Inner, METADATA};
+use crate::oracles::about;
 use crate::oracles::log::show;
 
 /// The invariant for the steps of partitions.
@@ -125,6 +126,7 @@ impl Inner {
             *expired = end.max(*expired);
         }
         self.judge.check("P7", end <= *expired, || {
+            let _about = about::partition(at);
             format!("a replica of {} forgets the producers before {end}, but only those before {expired} have expired", show(at))
         });
     }
@@ -177,6 +179,7 @@ impl Inner {
         self.specifications[cluster] = specifications;
         let id = if at == METADATA { QUORUM } else { REPLICATION };
         self.judge.check(id, result.is_ok(), || {
+            let _about = about::partition(at);
             let place = node.map_or("the controller".to_owned(), |it| format!("node {}", it.0));
             format!(
                 "{} on {place}: {}",

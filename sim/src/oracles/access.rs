@@ -14,7 +14,7 @@ use protocol::MetadataRecord;
 use security::acl::{Acl, Operation, Pattern, Permission, Resource};
 use types::{BrokerId, Uuid};
 
-use super::Judge;
+use super::{Judge, about};
 
 /// What a user tries.
 #[derive(Clone, Copy, Debug)]
@@ -147,6 +147,7 @@ impl Policies {
         is_allowed: bool,
         judge: &mut Judge,
     ) {
+        let _about = about::user(user);
         let holds = self.explain(node, before, |it| it.permits(user, deed) == is_allowed);
         let (invariant, verb) = if is_allowed {
             ("A1", "allows")
@@ -164,6 +165,7 @@ impl Policies {
 
     /// A node has listed its rules.
     pub fn listed(&mut self, (node, before): (BrokerId, Shown), rules: &[Acl], judge: &mut Judge) {
+        let _about = about::node(node);
         let set = rules.iter().collect();
         let holds = self.explain(node, before, |it| it.rules() == set);
         judge.check("A3", holds, || {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use types::Uuid;
 
-use super::Judge;
+use super::{Judge, about};
 
 /// The possible states of a topic. Each admin client has its own topics and makes one call after
 /// the other. If a call has no answer, both the old and the new state are possible.
@@ -130,6 +130,7 @@ impl Topics {
     /// Compares the expected topics with `found`, when no request is in progress.
     pub fn finish(&self, found: &BTreeMap<String, Found>, judge: &mut Judge) {
         for (name, expected) in &self.topics {
+            let _about = about::topic(name);
             let Some(found) = found.get(name) else {
                 judge.check("C6", expected.absent, || {
                     format!("topic {name} was created and is gone")

@@ -20,6 +20,7 @@ use world::objects::Bucket;
 
 use super::log::show;
 use crate::history::{Inner, METADATA};
+use crate::oracles::about;
 
 type Objects = BTreeMap<String, Bytes>;
 
@@ -145,6 +146,7 @@ impl Inner {
 
     /// Checks an event of a replica.
     pub(crate) fn check_tiered_log(&mut self, node: BrokerId, at: TopicPartition, seen: &Seen) {
+        let _about = about::partition(at);
         let Some(head) = self.catalog.image.head(at).copied() else {
             return;
         };
@@ -219,6 +221,7 @@ impl Inner {
             .iter()
             .find(|it| replica.producers().producer(it.producer_id).is_none());
         self.judge.check("O5", unknown.is_none(), || {
+            let _about = about::partition(at);
             format!(
                 "{} starts anew on node {} without {unknown:?}",
                 show(at),
@@ -236,10 +239,12 @@ impl Inner {
         tiers.add_foreign_keys(&image);
         let (objects, reused) = (tiers.bucket.objects(), tiers.bucket.reused_keys());
         self.judge.check("O3", reused.is_empty(), || {
+            let _about = reused.iter().next().map(|key| about::object(key));
             format!("{reused:?} got two contents")
         });
         let gone = tiers.foreign.iter().find(|it| !objects.contains_key(*it));
         self.judge.check("O3", gone.is_none(), || {
+            let _about = gone.map(|key| about::object(key));
             format!("the foreign key {gone:?} was deleted")
         });
         if self.knows_heads() {
@@ -248,6 +253,7 @@ impl Inner {
                 ("O3", Some(image)),
             ] {
                 for (at, head) in image.iter().flat_map(Image::heads) {
+                    let _about = about::partition(at);
                     let found = named(&objects, at, head);
                     self.judge.check(invariant, found.is_ok(), || {
                         let why = found.as_ref().err().expect("it has failed");
@@ -300,6 +306,7 @@ impl Inner {
                     .is_some_and(|it| it.has_committed(header));
                 let follows = base <= next && batch.verify_crc().is_ok();
                 self.judge.check("O2", is_committed && follows, || {
+                    let _about = about::record(at, next.0);
                     format!("a chunk of {} has {header:?} for offset {next}, which is not what was committed", show(at))
                 });
                 next = header.next_offset().position();

@@ -7,8 +7,8 @@ use protocol::{Message, MetadataRecord, Reader, VotersRecord};
 use records::{Batch, ControlRecord};
 use types::{BrokerId, TopicPartition, Uuid};
 
-use super::Judge;
 use super::access::Policies;
+use super::{Judge, about};
 
 /// The node ids and directory ids of the voters.
 pub type Voters = BTreeSet<(i32, Uuid)>;
@@ -98,6 +98,7 @@ impl Catalog {
 
     /// Checks the voters in a snapshot of the records before `end`.
     pub fn judge_snapshot(&self, end: i64, found: &Voters, judge: &mut Judge) {
+        let _about = about::quorum();
         if let Some((_, due)) = self.voters.range(..end).next_back()
             && end <= self.end()
         {
@@ -129,6 +130,7 @@ impl Catalog {
                 .inspect(|it| self.policies.commit(it))
                 .and_then(|it| self.image.apply(&it).map_err(|error| error.to_string()));
             judge.check("C6", result.is_ok(), || {
+                let _about = about::record(crate::history::METADATA, record.offset.0);
                 format!(
                     "the metadata record at {} is invalid: {result:?}",
                     record.offset
@@ -162,6 +164,7 @@ impl Catalog {
     }
 
     fn judge_restarts(&self, step: &Step<'_>, judge: &mut Judge) {
+        let _about = about::partition(step.at);
         for id in step.old.isr.iter().chain(&step.old.elr) {
             let both = step.before.broker(*id).zip(self.image.broker(*id));
             let Some((old, new)) = both.filter(|(old, new)| old.epoch != new.epoch) else {
@@ -175,6 +178,7 @@ impl Catalog {
                 && step.topic.config.acks_all == Durability::Replicated;
             let stays = step.new.isr.contains(id) || step.new.elr.contains(id);
             judge.check("C9", !(stays && (lost_disk || lost_cache)), || {
+                let _about = about::node(*id);
                 format!(
                     "node {} may have lost records, and stays eligible: {step}",
                     id.0
@@ -189,6 +193,7 @@ impl Catalog {
         may_pass_over: impl Fn(TopicPartition, BrokerId) -> bool,
         judge: &mut Judge,
     ) {
+        let _about = about::partition(step.at);
         let Step { at, old, new, .. } = *step;
         for id in new.isr.iter().filter(|id| !old.isr.contains(id)) {
             let broker = self.image.broker(*id).filter(|it| !it.fenced);

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use metadata::Image;
 use types::BrokerId;
 
-use super::Judge;
+use super::{Judge, about};
 use crate::cluster::HANG_FROM_MS;
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Role, Scenario};
@@ -90,6 +90,7 @@ pub struct Elections {
 impl Elections {
     /// Checks a change of the metadata.
     pub fn decided(&mut self, before: &Image, after: &Image, judge: &mut Judge) {
+        let _about = about::quorum();
         let Some(max) = self.deposed_max else {
             return;
         };

@@ -13,6 +13,7 @@ use world::{NodeId, World};
 
 use crate::faults::supervisor::Site;
 use crate::history::{History, partition_of};
+use crate::oracles::about;
 use crate::scenario::Scenario;
 
 /// Compares the committed batches of the load and of the coordinators on all undamaged replicas that
@@ -51,6 +52,7 @@ pub fn compare(world: &World, site: &Site) {
                 if *other != server.id {
                     history.exercised("batch-compared-on-disk");
                     history.judge("R13", known.bytes() == batch.bytes(), || {
+                        let _about = about::record(at, offset);
                         format!(
                             "{path} on node {} differs from node {} at offset {offset}",
                             server.id.0, other.0
@@ -97,6 +99,7 @@ pub fn compare_tables(world: &World, site: &Site, scenario: &Scenario) {
             .collect();
         for pair in copies.windows(2) {
             history.judge("X9", pair[0].1 == pair[1].1, || {
+                let _about = about::partition((table.topic.as_str(), 0));
                 format!(
                     "the keys of {} are at other offsets on two nodes: {pair:?}",
                     table.topic

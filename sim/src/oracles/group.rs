@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::Judge;
 use super::expiry::Expiry;
+use super::{Judge, about};
 
 /// The result of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,13 @@ impl Commit {
     fn is_acked_before(&self, moment: u64) -> bool {
         self.fate == Fate::Acked && self.ended.is_some_and(|ended| ended < moment)
     }
+}
+
+fn about_slot((group, topic, partition): &Slot) -> [about::Guard; 2] {
+    [
+        about::partition((topic.as_str(), *partition)),
+        about::group(group),
+    ]
 }
 
 /// A generation that a group had at some time. Later generations must be higher, unless the broker
@@ -157,6 +164,7 @@ impl Groups {
         instances: impl Iterator<Item = &'a str>,
         judge: &mut Judge,
     ) {
+        let _about = about::group(group);
         let mut met = BTreeSet::new();
         for instance in instances {
             judge.check("G8", met.insert(instance), || {
@@ -203,6 +211,7 @@ impl Groups {
 
     /// A commit has ended.
     pub fn end_commit(&mut self, call: &Call, fate: Fate, judge: &mut Judge) {
+        let _about = about_slot(&call.slot);
         let ended = self.tick();
         let commits = self.commits.get_mut(&call.slot).expect("it began");
         let commit = &mut commits[call.index];
@@ -253,6 +262,7 @@ impl Groups {
 
     /// A committed offset was returned, or -1 for none. Returns whether one has expired.
     pub fn end_fetch(&mut self, call: &Call, value: i64, judge: &mut Judge) -> bool {
+        let _about = about_slot(&call.slot);
         let now = self.tick();
         let slot = (call.slot.clone(), value);
         self.told.entry(slot).or_insert(now);
@@ -372,6 +382,7 @@ impl Groups {
         generation: i32,
         judge: &mut Judge,
     ) {
+        let _about = about::group(group);
         let floor = floor.filter(|floor| floor.at >= self.kept_from(group));
         let floor = floor.map_or(i32::MIN, |floor| floor.generation);
         judge.check("G3", generation >= floor, || {
@@ -394,6 +405,7 @@ impl Groups {
         assignment: &Bytes,
         judge: &mut Judge,
     ) {
+        let _about = about::group(group);
         let slot = (group.to_owned(), generation, member.to_owned());
         let decided = self.decided.get(&slot);
         let known = decided.is_some_and(|set| set.contains(assignment));

@@ -3,9 +3,9 @@
 use protocol::{AlterPartitionRequest, AlterPartitionResponse};
 use types::{BrokerId, TopicPartition};
 
-use super::Judge;
 use super::catalog::Catalog;
 use super::log::show;
+use super::{Judge, about};
 use crate::history::partition_of;
 
 /// Checks the ISR changes that the controller has accepted.
@@ -26,6 +26,7 @@ pub fn judge_accepted(
         else {
             continue;
         };
+        let _about = about::partition(at);
         judge.check(
             "C5",
             answer.partition_epoch <= change.partition_epoch + 1,

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Event, Kind, Step, Type};
 
-use super::Judge;
 use super::markers::Bounds;
+use super::{Judge, about};
 
 /// What the clients of the pipeline did and saw.
 #[derive(Debug, Default)]
@@ -54,6 +54,7 @@ impl Journal {
                 Step::Poll { key, records, .. } => {
                     for (offset, value) in records {
                         judge.check("T7", self.offered.contains(value), || {
+                            let _about = about::record(key.as_str(), *offset);
                             format!("{process} read {value} at offset {offset} of {key}, and nobody has tried to commit it")
                         });
                     }

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use types::{NextOffset, TopicPartition, Uuid};
 
-use super::Judge;
 use super::log::show;
+use super::{Judge, about};
 use crate::payload::Stamp;
 
 /// What an acknowledgement guarantees.
@@ -131,6 +131,7 @@ impl Ledger {
         promise: Promise,
         judge: &mut Judge,
     ) {
+        let _about = about::record(at, offset);
         if promise == Promise::Written && holds(&self.abandoned, &at, offset) {
             return;
         }
@@ -227,6 +228,7 @@ impl Ledger {
         let lost = beyond.find(|(offset, _)| !self.is_lost(&at, **offset));
         judge.check("R10", lost.is_none(), || {
             let (offset, ack) = lost.expect("looked at just now");
+            let _about = about::record(at, *offset);
             format!(
                 "{} offset {offset} ({}, {:?}) was acknowledged, but the log ends at {}",
                 show(at),
@@ -239,6 +241,7 @@ impl Ledger {
 
     /// A record was read.
     pub fn read(&self, at: TopicPartition, offset: i64, stamp: Stamp, judge: &mut Judge) {
+        let _about = about::record(at, offset);
         let writer = self.writers.get(stamp.writer as usize);
         let invented = writer.is_none_or(|writer| stamp.seq >= writer.attempted);
         judge.check("L11", !invented, || {
@@ -277,6 +280,7 @@ impl Ledger {
         reported: impl Fn(i64) -> bool,
         judge: &mut Judge,
     ) {
+        let _about = about::partition(at);
         for (offset, ack) in self
             .acked
             .get(&at)
@@ -286,6 +290,7 @@ impl Ledger {
             let kept =
                 records.contains_key(offset) || reported(*offset) || self.is_lost(&at, *offset);
             judge.check("R10", kept, || {
+                let _about = about::record(at, *offset);
                 format!(
                     "{} offset {offset} ({}, {:?}) was acknowledged and is gone",
                     show(at),
@@ -298,6 +303,7 @@ impl Ledger {
         for (offset, stamp) in reused.flat_map(|it| it.range(log_start..)) {
             let found = records.get(offset);
             judge.check("R10", found == Some(stamp) || reported(*offset), || {
+                let _about = about::record(at, *offset);
                 format!(
                     "{} offset {offset} was acknowledged for {stamp} after a loss, and holds {found:?}",
                     show(at)
@@ -324,10 +330,12 @@ impl Ledger {
                 continue;
             }
             judge.check("P1", first == *offset, || {
+                let _about = about::record(at, *offset);
                 format!("{} holds {stamp} at {first} and at {offset}", show(at))
             });
             if let Some((before, there)) = last.insert(stamp.writer, (stamp.seq, *offset)) {
                 judge.check("P4", before < stamp.seq, || {
+                    let _about = about::record(at, *offset);
                     format!(
                         "{} holds {stamp} at {offset}, after its record {before} at {there}",
                         show(at)

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use env::Seen;
 use types::{NextOffset, Offset, TopicPartition, Uuid};
 
-use super::Judge;
+use super::{Judge, about};
 use crate::damage::{Hidden, Marks};
 
 /// The known facts about a log.
@@ -190,6 +190,7 @@ impl LogOracle {
         judge: &mut Judge,
     ) {
         let Some(at) = partition_in(seen) else { return };
+        let _about = about::partition(at);
         let expected = expected(&at);
         let log = self.logs.entry(at).or_default();
         if log.incarnation != incarnation {

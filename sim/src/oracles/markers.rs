@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use records::{Batch, ControlRecord, TransactionResult};
 
-use super::Judge;
+use super::{Judge, about};
 
 /// The batches of one transaction in one partition, and whether its marker commits them.
 pub type Ended<'a> = (Vec<&'a Batch>, bool);
@@ -37,11 +37,16 @@ pub fn judge_log<'a>(
     seen: &[Bounds],
     judge: &mut Judge,
 ) -> Vec<Ended<'a>> {
+    let _about = about::partition(name);
     let (mut producers, mut ended) = (BTreeMap::<_, Producer<'a>>::new(), Vec::new());
     // For each key: the marker that has committed its newest value.
     let mut needed = BTreeMap::new();
     for batch in log {
         let header = batch.header();
+        let _about = (
+            about::record(name, header.base_offset.0),
+            about::producer(header.producer_id.0),
+        );
         let producer = producers.entry(header.producer_id).or_default();
         let (before, epoch) = (producer.epoch, header.producer_epoch.0);
         let detail = |what: &str| {
@@ -97,6 +102,7 @@ pub fn judge_log<'a>(
     }
     for (key, marker) in needed {
         judge.check("X4", marker.delete_horizon().is_none(), || {
+            let _about = about::record(name, marker.base_offset.0);
             format!(
                 "the marker at {} of {name} will expire, and {key:?} still needs it",
                 marker.base_offset
@@ -105,6 +111,7 @@ pub fn judge_log<'a>(
     }
     for (id, producer) in producers {
         judge.check("T5", producer.open.is_empty(), || {
+            let _about = about::producer(id.0);
             format!("the last stable offset of {name} has passed an open transaction of {id:?}")
         });
     }

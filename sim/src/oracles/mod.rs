@@ -21,6 +21,7 @@
 //! offsets by time, known producers) with the log. G14 compares an offset before and after a
 //! restart. G9 checks the first answer of each process.
 
+pub(crate) mod about;
 pub mod access;
 pub mod admin;
 pub mod bucket;
@@ -80,12 +81,11 @@ pub struct Judge {
 }
 
 impl Judge {
-    /// Checks an invariant. `detail` is called only if it is broken.
+    /// Checks an invariant. `detail` is called only if it is broken. The module `about` names its subject.
     pub fn check(&mut self, invariant: &'static str, holds: bool, detail: impl FnOnce() -> String) {
         *self.evaluations.entry(invariant).or_default() += 1;
         if !holds && self.violation.is_none() && !self.is_suspended {
-            let detail = detail();
-            crate::recording::note_violation();
+            let detail = crate::recording::note_violation(detail);
             self.violation = Some(Violation { invariant, detail });
         }
     }

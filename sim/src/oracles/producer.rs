@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{ErrorCode, TopicPartition};
 
-use super::Judge;
 use super::log::show;
+use super::{Judge, about};
 
 /// The fields of a batch header that these checks need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +66,7 @@ pub fn judge_log(at: TopicPartition, batches: &[Sequenced], judge: &mut Judge) {
             ..
         } = *batch;
         let first = met.insert((producer_id, epoch, base_sequence));
+        let _about = about::record(at, batch.base_offset);
         judge.check("P1", first, || {
             format!("{} holds {batch:?} a second time", show(at))
         });
@@ -96,6 +97,7 @@ pub struct ProducerIds {
 impl ProducerIds {
     /// A new producer got this id, with epoch 0.
     pub fn given(&mut self, id: i64, judge: &mut Judge) {
+        let _about = about::producer(id);
         let new = self.given.insert(id);
         judge.check("C10", new && id >= 0, || {
             format!("producer id {id} was given twice")
@@ -114,6 +116,7 @@ pub fn judge_first_batches(at: TopicPartition, batches: &[Sequenced], judge: &mu
         .filter(|it| it.producer_id >= 0 && known.insert(it.producer_id))
     {
         judge.check("P2", [0, LATE_START].contains(&batch.base_sequence), || {
+            let _about = about::record(at, batch.base_offset);
             format!("{at:?} lacks the batches before {batch:?}")
         });
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::vote_request;
 use types::{BrokerId, Uuid};
 
-use super::Judge;
+use super::{Judge, about};
 
 /// What the nodes of the quorum have said so far.
 #[derive(Debug, Default)]
@@ -25,6 +25,7 @@ impl Quorum {
         identity: &str,
         judge: &mut Judge,
     ) {
+        let _about = about::quorum();
         let (epoch, candidate, voter) = (
             asked.replica_epoch,
             asked.replica_id,

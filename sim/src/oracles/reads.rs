@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use types::{NextOffset, TopicPartition};
 
-use super::Judge;
 use super::log::show;
+use super::{Judge, about};
 use crate::payload::Stamp;
 
 /// A batch that was read.
@@ -38,6 +38,7 @@ impl Reads {
         batches: &[ReadBatch],
         judge: &mut Judge,
     ) {
+        let _about = about::record(at, from);
         if let Some(first) = batches.first() {
             judge.check("W6", first.base <= from && from <= first.last, || {
                 format!("{} was asked for {from} and gives {first:?}", show(at))
@@ -63,6 +64,7 @@ impl Reads {
 
     /// Checks a record against what was read at this offset before.
     pub fn record(&mut self, at: TopicPartition, offset: i64, stamp: Stamp, judge: &mut Judge) {
+        let _about = about::record(at, offset);
         let known = *self
             .known
             .entry(at)
@@ -92,6 +94,7 @@ impl Reads {
     pub fn opened(&self, at: TopicPartition, end: NextOffset, judge: &mut Judge) {
         if let Some(last) = self.last_read(&at) {
             judge.check("R9", last < end.0, || {
+                let _about = about::record(at, last);
                 format!("{} was read at {last}, and now ends at {}", show(at), end.0)
             });
         }
@@ -107,6 +110,7 @@ impl Reads {
         latest: i64,
         judge: &mut Judge,
     ) {
+        let _about = about::partition(at);
         let slot = (at, reader.to_owned());
         let earliest = earliest.unwrap_or_else(|| self.ends.get(&slot).map_or(0, |it| it.0));
         judge.check("L3", earliest <= latest, || {

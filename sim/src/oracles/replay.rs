@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use types::TopicPartition;
 
-use super::Judge;
 use super::log::show;
 use super::producer::{Sequenced, after};
+use super::{Judge, about};
 
 /// Checks the answer of OffsetForLeaderEpoch for the epoch `asked`. Epochs before the first batch
 /// are not checked.
@@ -18,6 +18,7 @@ pub fn judge_epoch_end(
     (epoch, end): (i32, i64),
     judge: &mut Judge,
 ) {
+    let _about = about::partition(at);
     let known = batches.iter().map(|batch| batch.leader_epoch);
     let Some(expected) = known.filter(|known| *known <= asked).max() else {
         return;
@@ -53,6 +54,7 @@ pub fn judge_known_epochs(
     answers: &[(i32, (i32, i64))],
     judge: &mut Judge,
 ) {
+    let _about = about::partition(at);
     for (asked, (_, end)) in answers {
         judge.check("R17", *end >= 0 || *asked > leader_epoch, || {
             format!(
@@ -84,6 +86,7 @@ pub fn judge_producers(
     }
     for (id, expected) in &replayed {
         let known = told.get(id);
+        let _about = (about::partition(at), about::producer(*id));
         judge.check("P7", known.is_some(), || {
             format!("{} has forgotten producer {id}: {expected:?}", show(at))
         });
@@ -104,6 +107,7 @@ pub fn judge_header(at: TopicPartition, claimed: i64, times: &[(i64, i64)], judg
     };
     // -1 stands for no timestamp, and so do earlier times.
     judge.check("L16", claimed.max(-1) == (*newest).max(-1), || {
+        let _about = about::record(at, *offset);
         format!(
             "{} has a batch with the maximum timestamp {claimed}, but its newest record, at {offset}, has {newest}",
             show(at)
@@ -119,6 +123,7 @@ pub fn judge_time(
     found: Option<i64>,
     judge: &mut Judge,
 ) {
+    let _about = about::partition(at);
     let expected = times.iter().find(|(_, time)| *time >= asked);
     let expected = expected.map(|(offset, _)| *offset);
     judge.check("L4", found == expected, || {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::TopicPartition;
 
-use super::Judge;
+use super::{Judge, about};
 
 /// The records that the members of a group got, and the partitions that they own.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +46,7 @@ impl Teams {
         (member, member_id): (&str, &str),
         judge: &mut Judge,
     ) {
+        let _about = (about::partition(at), about::group(group));
         let Team {
             owners, member_ids, ..
         } = self.team(group);
@@ -70,6 +71,7 @@ impl Teams {
         before: impl Iterator<Item = i64>,
         judge: &mut Judge,
     ) {
+        let _about = (about::partition(at), about::group(group));
         let given = self.team(group).given.entry(at).or_default();
         let passed_over = before.into_iter().find(|offset| !given.contains(offset));
         judge.check("W10", passed_over.is_none(), || {

@@ -26,6 +26,7 @@ use self::messages::Connections;
 pub use self::messages::Message;
 pub use self::replicas::{Replica, Replicas};
 pub(crate) use self::text::plain;
+use crate::oracles::about::Subject;
 
 /// A recorded run.
 #[derive(Debug, Default)]
@@ -92,6 +93,18 @@ struct Tape {
     entries: Vec<Entry>,
     connections: Connections,
     disks: Disks,
+    /// The subjects of the current check, the innermost last. A violation freezes them.
+    subjects: Vec<Subject>,
+    verdict: Verdict,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    #[default]
+    Open,
+    /// A check is writing the detail of the first violation, and can still name subjects.
+    Described,
+    Given,
 }
 
 thread_local! {
@@ -112,11 +125,37 @@ pub(crate) fn note(at_ns: u64, machine: Option<usize>, what: impl FnOnce() -> Wh
     }
 }
 
-/// Marks the moment of a violation. One that is found between polls belongs at the end.
-pub(crate) fn note_violation() {
+/// Makes a subject the innermost one. Returns whether the run on this thread is recorded.
+pub(crate) fn enter_subject(subject: impl FnOnce() -> Subject) -> bool {
+    let entered = TAPE.with_borrow_mut(|tape| {
+        let tape = tape.as_mut().filter(|it| it.verdict != Verdict::Given)?;
+        tape.subjects.push(subject());
+        Some(())
+    });
+    entered.is_some()
+}
+
+/// Ends the innermost subject, unless a violation is about it.
+pub(crate) fn leave_subject() {
+    TAPE.with_borrow_mut(|tape| {
+        let tape = tape.as_mut().filter(|it| it.verdict == Verdict::Open)?;
+        tape.subjects.pop()
+    });
+}
+
+/// Marks the moment of a violation, and keeps its subjects. One that is found between polls
+/// belongs at the end.
+pub(crate) fn note_violation(detail: impl FnOnce() -> String) -> String {
+    let advance = |to: Verdict| {
+        TAPE.with_borrow_mut(|tape| tape.as_mut().map(|it| it.verdict = it.verdict.max(to)))
+    };
+    advance(Verdict::Described);
+    let detail = detail();
+    advance(Verdict::Given);
     if let Some((at_ns, machine)) = world::trace::current_poll() {
         note(at_ns, Some(machine), || What::Violation);
     }
+    detail
 }
 
 /// Records the run on this thread until it is finished or dropped.

@@ -10,6 +10,7 @@ use records::Batches;
 use world::{NodeId, World};
 
 use crate::history::History;
+use crate::oracles::about;
 
 /// PrepareCommit and PrepareAbort.
 const PREPARED: [i8; 2] = [2, 3];
@@ -36,6 +37,7 @@ pub(super) fn judge(
                     == (marker.producer_id, marker.producer_epoch)
         });
         history.judge("T3", !is_early, || {
+            let _about = about::producer(marker.producer_id);
             format!("{marker:?} is sent before its outcome is committed")
         });
     }

@@ -11,9 +11,11 @@ use storage::state::StateFile;
 use world::{NodeId, World};
 
 use crate::history::History;
+use crate::oracles::about;
 
 /// If `path` is a new `log-state`, a durable snapshot must cover the deleted segments that it drops.
 pub(super) fn judge_state(world: &World, history: &History, node: NodeId, path: &Path) {
+    let _about = about::partition_of_file(path);
     if !path.ends_with(names::STATE) {
         return;
     }
@@ -43,6 +45,7 @@ pub(super) fn judge_state(world: &World, history: &History, node: NodeId, path: 
 
 /// If `path` is a segment that was just deleted or replaced, no older `log-state` may need it.
 pub(super) fn judge_segment(world: &World, history: &History, node: NodeId, path: &Path) {
+    let _about = about::partition_of_file(path);
     let name = path.file_name().and_then(|it| it.to_str());
     let Some((base, names::LOG)) = name.and_then(parse_segment_file) else {
         return;

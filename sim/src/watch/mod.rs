@@ -30,6 +30,7 @@ use crate::faults::ambush::{self, Cue, FileKind};
 use crate::faults::process::DiskIn;
 use crate::faults::supervisor::Site;
 use crate::history::METADATA;
+use crate::oracles::about;
 use crate::oracles::catalog::voters_in;
 use crate::oracles::isr_changes::judge_accepted;
 use crate::oracles::log::partition_in;
@@ -133,6 +134,7 @@ impl Watcher {
         match api {
             ApiKey::VOTE => {
                 history.judge("K13", self.roles[from.index()] != Role::Broker, || {
+                    let _about = about::quorum();
                     format!("node {} is only a broker, and asks for votes", id.0)
                 });
                 VoteRequest::decode(body, version).ok().map(Asked::Vote)

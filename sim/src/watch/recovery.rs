@@ -16,6 +16,7 @@ use world::{NodeId, SeenAt, World};
 
 use crate::cluster::LOG_DIRS;
 use crate::history::{History, METADATA};
+use crate::oracles::about;
 use crate::oracles::log::show;
 use crate::scenario::node_id;
 
@@ -71,6 +72,7 @@ impl RecoveryFiles {
 
     /// Checks the newest claim in a file whose sync begins, on a disk without damage.
     pub fn claiming(&self, world: &World, history: &History, node: NodeId, path: &Path) {
+        let _about = about::partition_of_file(path);
         let Some(state) = self.sound_state(world, node, path) else {
             return;
         };
@@ -103,6 +105,7 @@ impl RecoveryFiles {
         event: &SeenAt,
         is_sound: impl Fn() -> bool,
     ) {
+        let _about = about::partition(at);
         let (node, process) = (event.node, event.incarnation);
         if self.processes.insert(node, process) != Some(process) {
             self.find_markers(world, node);
@@ -216,6 +219,7 @@ fn judge_durable(
     file: &Path,
     (segment, position): (i64, u32),
 ) {
+    let _about = about::partition_of_file(file);
     let name = names::segment_file(segment, names::LOG);
     let bytes = world.durable_bytes(node, &file.with_file_name(&name));
     let durable: usize = Batches::new(bytes.unwrap_or_default())
@@ -249,6 +253,7 @@ fn headers(world: &World, (node, file): (NodeId, &Path), base: i64) -> Vec<Batch
 /// Recovery would miss a segment that is deleted while `log-state` names it. It would set a segment
 /// aside if an older `log-state` replaced the one that names it.
 fn judge_segments(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
+    let _about = about::partition(state.identity.topic_partition());
     let found = segments(world, place);
     let mut rows = state.segments.iter();
     let missing = rows.find(|row| row.size > 0 && !found.contains(&row.base));
@@ -268,6 +273,7 @@ fn judge_segments(world: &World, history: &History, place: (NodeId, &Path), stat
 
 /// A snapshot of producers names batches of the log. Only those in the segment before it are compared.
 fn judge_producers(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
+    let _about = about::partition(state.identity.topic_partition());
     let ((node, path), at) = (place, state.identity.topic_partition());
     let rows = producer_snapshot::decode(&world.written_bytes(node, path)).unwrap_or_default();
     // A follower can have the producers of a leader whose records were lost later.
@@ -290,6 +296,7 @@ fn judge_producers(world: &World, history: &History, place: (NodeId, &Path), sta
 
 /// A cut in a gap of compaction keeps all batches before the gap. No file has changed yet.
 fn judge_cut(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
+    let _about = about::partition(state.identity.topic_partition());
     let (id, at) = (node_id(place.0.index()), state.identity.topic_partition());
     let to = history.lock().cut_in_gap(id, at);
     // After an error of the disk, the files of an earlier compaction may still be there.

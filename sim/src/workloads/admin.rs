@@ -17,6 +17,7 @@ use world::seed::Draw;
 use super::start::Clients;
 use super::{Client, Workload};
 use crate::history::{Needs, partition_of};
+use crate::oracles::about;
 use crate::scenario::{self, Scenario};
 use crate::swarm::Size;
 
@@ -416,6 +417,7 @@ pub(super) async fn delete_before(
                 client.history.exercised("records-deleted");
                 let mut inner = client.history.lock();
                 inner.judge.check("X11", low.0 >= before, || {
+                    let _about = about::partition((topic.name.as_str(), partition));
                     format!(
                         "{place} starts at {low:?} after everything before {before} was deleted"
                     )

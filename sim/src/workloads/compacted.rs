@@ -8,6 +8,7 @@ use types::ErrorCode;
 use super::Client;
 use super::audit::fetch;
 use crate::history::TopicFacts;
+use crate::oracles::about;
 
 /// One empty answer is normal, because a pass can replace a segment during a read.
 const EMPTY_ANSWERS_MAX: u32 = 30;
@@ -54,6 +55,7 @@ pub(super) async fn read_batches(client: &Client, name: &str) -> client::Result<
     client
         .history
         .judge("X2", empty_answers < EMPTY_ANSWERS_MAX, || {
+            let _about = about::partition((name, 0));
             format!("no reader of {name} gets from offset {position} to the high watermark")
         });
     Ok(batches)

@@ -18,6 +18,7 @@ use world::seed::Draw;
 use super::start::Clients;
 use super::{Client, Workload};
 use crate::history::{Answer, Asked, Needs, TopicFacts, partition_of};
+use crate::oracles::about;
 use crate::scenario::Scenario;
 use crate::swarm::Size;
 
@@ -514,6 +515,7 @@ fn judge_progress(
         let (index, end) = (it.partition_index, it.last_stable_offset);
         let from = asked.get(&index).copied().unwrap_or(end);
         inner.judge.check("W5", end <= from, || {
+            let _about = about::record((topic.name.as_str(), index), from);
             format!("a fetch of {}-{index} gets no batch at offset {from}, although it can read up to {end}", topic.name)
         });
     }

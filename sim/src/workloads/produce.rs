@@ -20,6 +20,7 @@ use super::start::Clients;
 use super::{Client, Workload, wrong_headers};
 use crate::damage::Hidden;
 use crate::history::{Needs, TopicFacts, partition_of};
+use crate::oracles::about;
 use crate::oracles::producer::{LATE_START, after, may_refuse};
 use crate::payload::{self, Stamp};
 use crate::scenario::Scenario;
@@ -501,6 +502,7 @@ async fn until_acknowledged(
                 };
                 let honest = may_refuse(error, forgets);
                 client.history.judge(invariant, honest, || {
+                    let _about = about::partition(place);
                     format!(
                         "{place} refused a good batch whose predecessors were acknowledged (so was it: {}): {}",
                         sent.offset.is_some(),
@@ -541,6 +543,7 @@ async fn send_broken(
     match send_batch(client, cluster, topic, place, &bytes.into()).await {
         Ok((error, offset)) => {
             client.history.judge("L13", !error.is_none(), || {
+                let _about = about::partition(place);
                 format!("{place} took a broken batch at {offset}")
             });
         }

@@ -29,6 +29,7 @@ use crate::damage::Hidden;
 use crate::faults::Fault;
 use crate::faults::kinds::StallDisk;
 use crate::history::Needs;
+use crate::oracles::about;
 use crate::oracles::table::{Rows, Terms, Update, YEAR_MS, superfluous};
 use crate::scenario::Scenario;
 use crate::swarm::{Size, text};
@@ -512,6 +513,7 @@ impl<'a> Keeper<'a> {
         let Some(at) = self.partition() else {
             return false;
         };
+        let _about = about::partition(at);
         let (took, retention_ms) = (
             self.client.env.clock().mono().since(began),
             self.setting("delete.retention.ms"),

@@ -3,7 +3,7 @@
 //! Each count from 1 to that of a delivery was a delivery, too. If no member has seen it, it needs a
 //! fetch of its own that got no answer. The first may also be an operator's release of a delayed record.
 
-use super::{Judge, Place, Queue, Task, Time, Verdict};
+use super::{Judge, Place, Queue, Task, Time, Verdict, about_task};
 
 /// What a dead letter says.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +30,7 @@ pub enum Cause {
 impl Queue {
     /// The dead-letter topic tells of a record.
     pub fn letter(&mut self, letter: Letter, judge: &mut Judge) {
+        let _about = about_task(letter.place);
         let (Letter { place, count, .. }, limit) = (letter, self.rules.delivery_limit);
         self.tasks.entry(place).or_default().letters += 1;
         let task = &self.tasks[&place];
@@ -71,12 +72,14 @@ impl Queue {
                     || task.may_be(Verdict::Reject, generation, at)
                     || self.may_have_had(place, limit, Some(generation), at);
                 judge.check("SH6", has_reason, || {
+                    let _about = about_task(place);
                     format!("the group has passed {place:?} after {task:?}")
                 });
                 given_up += usize::from(!is_accepted);
             }
             if self.rules.dead_letters && given_up > 0 {
                 judge.check("SH10", task.letters >= given_up, || {
+                    let _about = about_task(place);
                     format!("{place:?} lacks a dead letter after {task:?}")
                 });
             }

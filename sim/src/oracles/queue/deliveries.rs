@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{Judge, Place, Queue, Time};
+use super::{Judge, Place, Queue, Time, about_task};
 
 /// `ottla.share.backoff.max.ms`.
 pub const BACKOFF_MS_MAX: u64 = 600;
@@ -118,6 +118,7 @@ impl Queue {
 
     /// The response has no record for an offset that the member has acquired.
     pub fn missed(&self, place: Place, judge: &mut Judge) {
+        let _about = about_task(place);
         judge.check("SH13", self.may_be_compacted(place), || {
             format!("{place:?} was acquired, and the response lacks its record")
         });
@@ -125,6 +126,7 @@ impl Queue {
 
     /// A member has acquired an offset in the present generation.
     pub fn delivered(&mut self, delivery: &Delivery, judge: &mut Judge) {
+        let _about = about_task(delivery.place);
         let (place, rules) = (delivery.place, self.rules);
         judge.check(
             "SH3",
@@ -280,6 +282,7 @@ impl Queue {
         (term, now): (Option<u32>, Time),
         judge: &mut Judge,
     ) {
+        let _about = held.first().map(|it| about_task(it.place));
         let only_time_ends = held.iter().all(|it| {
             term.is_some()
                 && it.term == term

@@ -16,12 +16,16 @@ use std::ops::Range;
 pub use self::audit::{Cause, Letter};
 pub use self::deliveries::{Answer, BACKOFF_MS_MAX, Delivery, Verdict};
 use self::deliveries::{Fetch, Said};
-use super::Judge;
+use super::{Judge, about};
 
 /// A partition of the queue, and an offset.
 pub type Place = (i32, i64);
 /// The simulated time in nanoseconds. The clocks of clients drift and stand still.
 pub type Time = u64;
+
+fn about_task((partition, offset): Place) -> about::Guard {
+    about::record((crate::workloads::queue::TASKS, partition), offset)
+}
 
 /// The settings that the checks depend on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -170,6 +174,7 @@ impl Queue {
 
     /// A current share coordinator has told the start offset of this generation.
     pub fn starts_at(&mut self, (partition, start): Place, now: Time, judge: &mut Judge) {
+        let _about = about_task((partition, start));
         let before = self.starts.insert(partition, start);
         judge.check("SH4", before <= Some(start), || {
             format!("the start offset of partition {partition} went from {before:?} to {start}")
@@ -199,6 +204,7 @@ impl Queue {
 
     /// A client has seen what `place` holds. `None` if that is no record of the dispatcher.
     pub fn found(&mut self, place: Place, content: Option<Content>, judge: &mut Judge) {
+        let _about = about_task(place);
         let task = self.tasks.entry(place).or_default();
         let known = content.and_then(|(key, number)| {
             let written = self.written.get_mut(number)?;

@@ -16,6 +16,7 @@ use types::{BrokerId, TopicPartition, Uuid};
 use self::copy::{Batch, Batches, LogCopy};
 use super::Judge;
 use super::log::show;
+use crate::oracles::about;
 
 /// What is promised for a partition, and which faults the reporting node has had.
 #[derive(Clone, Copy, Debug, Default)]
@@ -271,6 +272,7 @@ impl Register {
         terms: Terms,
         judge: &mut Judge,
     ) -> Consequences {
+        let _about = about::partition(self.at);
         let mut lost = None;
         // A leader of the quorum reports itself only when its first record is committed.
         if let Seen::Appended { leader_epoch, .. } = *seen
@@ -356,6 +358,7 @@ impl Register {
                 self.regains(node, next_offset.0);
                 let end = self.committed_end();
                 judge.check("R10", next_offset.0 <= end, || {
+                    let _about = about::record(self.at, next_offset.0 - 1);
                     format!(
                         "{} acknowledges up to {next_offset:?}, committed is {end}",
                         self.on(node)
@@ -472,6 +475,7 @@ impl Register {
     }
 
     fn advances(&mut self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {
+        let _about = about::record(self.at, to - 1);
         let end = self.committed_end();
         let (loss_epoch, loss_end) = self.loss.unwrap_or_default();
         // A follower cannot compare what the leader has deleted. It serves none of it, and R3 checks that
@@ -577,6 +581,10 @@ impl Register {
             .loss
             .is_some_and(|(_, end)| self.committed_end() <= end);
         for node in members.isr.iter().chain(members.elr.iter()) {
+            let _about = (
+                about::record(self.at, self.committed_end() - 1),
+                about::node(node),
+            );
             judge.check(
                 "R3",
                 self.is_complete(node, terms) || is_in_loss || terms.may_lose_committed,

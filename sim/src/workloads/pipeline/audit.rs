@@ -11,6 +11,7 @@ use world::SimEnv;
 
 use super::{Actor, GROUP, POLL, RETRY_MS, Role, TABLE, bookkeeper, decode, is_excused, reader};
 use crate::history::{TopicFacts, partition_of};
+use crate::oracles::about;
 use crate::oracles::markers;
 use crate::workloads::Client;
 use crate::workloads::audit::fetch;
@@ -136,6 +137,7 @@ async fn read_raw(
         }
         if end == from {
             actor.judge("V7", waited_ms < actor.spec.timeout_ms + OVERDUE_MS, || {
+                let _about = about::record(at, stable);
                 format!("{at} ends at {end}, and its last stable offset stays at {stable}")
             });
             client.sleep_ms(RETRY_MS).await;

@@ -18,6 +18,7 @@ use world::seed::Draw;
 
 use super::wire::{Epoch, VERSION_RETENTION, Wire, is_accepted, offset_commit};
 use super::{Actor, INPUT};
+use crate::oracles::about;
 
 const NO_OFFSET: i64 = -1;
 const ENOUGH_STEPS: usize = 60;
@@ -168,6 +169,7 @@ impl Book<'_> {
             &[ErrorCode::UNKNOWN_MEMBER_ID, ErrorCode::ILLEGAL_GENERATION],
         )? {
             actor.judge("G4", !is_zombie, || {
+                let _about = about::group(&self.group);
                 format!("{} has no members, and took the offset of one", self.group)
             });
             (self.pending, self.is_open) = (Some(committed_offset), true);
@@ -223,6 +225,7 @@ async fn read(
         .map_or(NO_OFFSET, |it| it.offset.0);
     if possible.contains(&offset) || history.coordinator_was_current(load) {
         actor.judge("G5", possible.contains(&offset), || {
+            let _about = about::group(group);
             format!("{group} has the offset {offset}, and should have one of {possible:?}")
         });
         return Ok(offset);

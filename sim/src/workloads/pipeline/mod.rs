@@ -43,6 +43,7 @@ pub use self::spec::{Members, Pipeline};
 use super::start::Clients;
 use super::{Client, Workload};
 use crate::history::Needs;
+use crate::oracles::about;
 use crate::oracles::markers::Bounds;
 use crate::scenario::Scenario;
 
@@ -202,6 +203,7 @@ impl Actor<'_> {
     }
 
     fn judge(&self, invariant: &'static str, holds: bool, detail: impl FnOnce() -> String) {
+        let _about = about::client(&self.client.name);
         self.client
             .history
             .judge(invariant, holds || is_excused(self.client), detail);

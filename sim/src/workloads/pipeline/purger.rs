@@ -13,6 +13,7 @@ use super::audit::OVERDUE_MS;
 use super::wire::{Epoch, Wire};
 use super::{Actor, POLL, PURGED, RETRY_MS};
 use crate::history::partition_of;
+use crate::oracles::about;
 
 struct Purger<'a, 'b> {
     actor: &'a mut Actor<'b>,
@@ -147,6 +148,7 @@ impl Purger<'_, '_> {
                 break;
             }
             actor.judge("V7", waited_ms < actor.spec.timeout_ms + OVERDUE_MS, || {
+                let _about = about::record(at, stable);
                 format!("{at} ends at {end}, and its last stable offset stays at {stable}")
             });
             actor.client.sleep_ms(RETRY_MS).await;

@@ -13,6 +13,7 @@ use world::seed::Draw;
 
 use super::wire::{Epoch, Wire};
 use super::{Actor, INPUT, send_step};
+use crate::oracles::about;
 
 const ENOUGH_ROUNDS: usize = 12;
 
@@ -94,6 +95,7 @@ impl Straggler<'_> {
         {
             // After the transactional id has expired, anybody gets a new producer id.
             actor.judge("T8", got.producer_id != old.producer_id, || {
+                let _about = about::producer(old.producer_id);
                 format!("{old:?} was fenced, and got {got:?}")
             });
         }
@@ -178,6 +180,7 @@ impl Straggler<'_> {
         };
         let result = self.wire.mark(at, marker.clone()).await;
         actor.judge(invariant, result.is_err(), || {
+            let _about = about::partition(at);
             format!("{at} took the late {marker:?}")
         });
         Ok(())
@@ -197,6 +200,7 @@ impl Straggler<'_> {
             // The checker sees it if this ends the current transaction.
             let result = self.wire.end(old.clone(), commit).await;
             actor.judge("T8", !is_invented || result.is_err(), || {
+                let _about = about::producer(old.producer_id);
                 format!("nobody has got {old:?}, and it ended a transaction")
             });
             return actor.client.history.exercised("late-end-txn");
@@ -204,6 +208,7 @@ impl Straggler<'_> {
         let at = Place::new(INPUT, actor.dice.below(actor.spec.partitions as u64) as i32);
         let result = self.wire.produce(&mut old, &at, actor.new_value()).await;
         actor.judge("T4", result.is_err(), || {
+            let _about = (about::partition(&at), about::producer(old.producer_id));
             format!("{at} took a record of {old:?} during {:?}", self.current)
         });
     }

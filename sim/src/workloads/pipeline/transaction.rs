@@ -12,6 +12,7 @@ use world::SimEnv;
 use world::seed::Draw;
 
 use super::{Actor, encode};
+use crate::oracles::about;
 
 type Offsets = BTreeMap<Place, CommittedOffset>;
 
@@ -151,6 +152,7 @@ impl Transactions {
                 let successor = init(actor, &self.id).await?;
                 let result = transaction.commit().await;
                 actor.judge("T8", result.is_err(), || {
+                    let _about = about::transaction(&self.id);
                     format!("{} committed after its successor had started", self.id)
                 });
                 self.producer = Some(successor);

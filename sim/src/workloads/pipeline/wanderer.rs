@@ -10,6 +10,7 @@ use types::ErrorCode;
 
 use super::wire::{Epoch, Wire, fetch_of};
 use super::{Actor, INPUT, send_step};
+use crate::oracles::about;
 
 /// A replaced coordinator cannot commit, so it may never answer.
 const PATIENCE_MS: i64 = 100;
@@ -89,6 +90,7 @@ async fn ask_for_the_end(
         || fetched.error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0;
     // When the network heals, old fetches of followers can arrive before the metadata.
     actor.judge("R8", !is_behind || actor.is_draining(), || {
+        let _about = about::record(at, acknowledged);
         format!("node {broker} says that {at} ends before the acknowledged offset {acknowledged}")
     });
 }

@@ -26,6 +26,7 @@ use super::{Client, Workload};
 use crate::faults::kinds::WallJump;
 use crate::faults::{Fault, Planned, Target};
 use crate::history::Needs;
+use crate::oracles::about;
 use crate::oracles::queue::{Content, Rules, Time};
 use crate::oracles::{self, Judge};
 use crate::scenario::Scenario;
@@ -46,7 +47,7 @@ fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
 }
 
 const GROUP: Str = Str::from_static("workers");
-const TASKS: &str = "tasks";
+pub(crate) const TASKS: &str = "tasks";
 const LETTERS: &str = "dlq.tasks";
 /// The topics that faults aim at.
 pub const TARGETS: [&str; 4] = [TASKS, LETTERS, SHARE_STATE_TOPIC, SHARE_STATE_TOPIC];
@@ -240,10 +241,17 @@ struct Actor<'a> {
 
 impl Actor<'_> {
     fn note<T>(&self, note: impl FnOnce(&mut oracles::queue::Queue, &mut Judge) -> T) -> T {
+        let _about = about::group(&GROUP);
         let is_excused = is_excused(self.client);
         let inner = &mut *self.client.history.lock();
         match is_excused {
-            true => note(&mut inner.queue, &mut Judge::default()),
+            true => note(
+                &mut inner.queue,
+                &mut Judge {
+                    is_suspended: true,
+                    ..Judge::default()
+                },
+            ),
             false => note(&mut inner.queue, &mut inner.judge),
         }
     }
