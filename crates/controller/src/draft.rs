@@ -8,7 +8,7 @@ use std::sync::Arc;
 use metadata::topic::numbers;
 use metadata::{Image, PartitionRegistration, TopicImage};
 use protocol::{BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
-use types::{BrokerId, ErrorCode, Uuid};
+use types::{BrokerId, ErrorCode, Uuid, knob};
 
 use crate::Record;
 use crate::brokers::Brokers;
@@ -120,12 +120,17 @@ impl Draft {
 
     /// Adds the records to `out`: as a transaction, if they need more than one batch.
     pub fn write(mut self, out: &mut Vec<Record>) {
-        if out.len() + self.records.len() > RECORDS_MAX {
+        if out.len() + self.records.len() > batch_records_max() {
             out.push(Record::new(BeginTransactionRecord::default().into()));
             self.records.push(EndTransactionRecord::default().into());
         }
         out.extend(self.records.into_iter().map(Record::new));
     }
+}
+
+/// A draft with more records becomes a transaction, whose batches have so many.
+pub(crate) fn batch_records_max() -> usize {
+    knob!("records in a metadata batch": RECORDS_MAX, 2..=6)
 }
 
 fn log_unclean_election(

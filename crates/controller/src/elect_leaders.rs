@@ -2,7 +2,7 @@
 
 use protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::{ElectLeadersRequest, ElectLeadersResponse, Str};
-use types::{ErrorCode, Mono};
+use types::{ErrorCode, Mono, knob};
 
 use crate::Controller;
 use crate::draft::Draft;
@@ -104,7 +104,7 @@ impl Controller {
             {
                 let elected = draft.change(topic.id, *index, |it| it.elect_preferred());
                 moved += usize::from(elected.is_ok());
-                if moved == REBALANCE_LEADERS_MAX {
+                if moved == knob!("leaders in a step of a rebalance": REBALANCE_LEADERS_MAX) {
                     return Some(now.after_ms(REBALANCE_PAUSE_MS));
                 }
             }

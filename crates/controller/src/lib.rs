@@ -77,7 +77,7 @@ use protocol::{
     ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
     ExpireDelegationTokenResponse, FeatureLevelRecord, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, NoOpRecord, RenewDelegationTokenRequest,
+    ListPartitionReassignmentsResponse, MetadataRecord, NoOpRecord, RenewDelegationTokenRequest,
     RenewDelegationTokenResponse, Str, UnregisterBrokerRequest, UnregisterBrokerResponse,
     UnregisterControllerRequest, UnregisterControllerResponse, UpdateFeaturesRequest,
     UpdateFeaturesResponse,
@@ -277,6 +277,13 @@ impl StateMachine for Controller {
     type Soft = Soft;
 
     const BATCH_RECORDS_MAX: usize = decided::RECORDS_MAX;
+
+    fn batch_records_max(records: &[Record]) -> usize {
+        match records.first().map(Record::metadata) {
+            Some(MetadataRecord::BeginTransactionRecord(_)) => draft::batch_records_max(),
+            _ => Self::BATCH_RECORDS_MAX,
+        }
+    }
 
     fn handle(
         &self,

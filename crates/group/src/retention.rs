@@ -13,7 +13,7 @@ use protocol::Str;
 use protocol::delete_groups_response::DeletableGroupResult;
 use state_machine::ReplyTo;
 use tracing::{debug, info};
-use types::{ErrorCode, Mono, Now, TimestampMs, Uuid, sometimes};
+use types::{ErrorCode, Mono, Now, TimestampMs, Uuid, knob, sometimes};
 
 use crate::classic::Turn;
 use crate::coordinator::{GroupCoordinator, Soft};
@@ -89,7 +89,7 @@ impl GroupCoordinator {
         let from = pass.from.as_ref().map_or(Bound::Unbounded, Bound::Included);
         let mut stopped_at = None;
         for (group_id, stored) in self.groups.range::<Str, _>((from, Bound::Unbounded)) {
-            let done = examined < EXAMINED_MAX
+            let done = examined < knob!("groups examined in a tick": EXAMINED_MAX)
                 && self.expire_group(soft, now, group_id, stored, &mut examined, room, out);
             if !done {
                 stopped_at = Some(group_id.clone());
@@ -313,7 +313,7 @@ impl GroupCoordinator {
         let start = from.as_ref().map_or(Bound::Unbounded, Bound::Included);
         let mut examined = 0;
         for (group_id, stored) in self.groups.range::<Str, _>((start, Bound::Unbounded)) {
-            if examined >= EXAMINED_MAX {
+            if examined >= knob!("groups examined in a tick": EXAMINED_MAX) {
                 let from = Some(group_id.clone());
                 return Some(Deletion::Topics { to, topics, from });
             }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use types::{
     ErrorCode, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, SharedMap,
-    TimestampMs, mutant, sometimes,
+    TimestampMs, knob, mutant, sometimes,
 };
 
 use crate::batch::{BatchMeta, Control, Marker, Origin};
@@ -496,7 +496,10 @@ impl ProducerState {
         if now < self.all_heard_at.after_ms(after_ms) {
             return NextOffset::default();
         }
-        let step = self.producers.range_from(&from).take(Self::EXPIRY_STEP);
+        let step = self
+            .producers
+            .range_from(&from)
+            .take(knob!("producers in a step of expiry": Self::EXPIRY_STEP));
         let idle = step.filter(|(_, it)| now >= it.last_used.after_ms(after_ms));
         let idle: Vec<_> = idle.map(|(id, _)| *id).collect();
         let ends = idle
@@ -508,7 +511,10 @@ impl ProducerState {
     /// The first producer of the next step of expiry.
     #[must_use]
     pub fn step_after(&self, from: ProducerId) -> Option<ProducerId> {
-        let next = self.producers.range_from(&from).nth(Self::EXPIRY_STEP);
+        let next = self
+            .producers
+            .range_from(&from)
+            .nth(knob!("producers in a step of expiry": Self::EXPIRY_STEP));
         next.map(|(id, _)| *id)
     }
 

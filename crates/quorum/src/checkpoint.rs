@@ -15,7 +15,7 @@ use records::{Batch, BatchBuilder, Batches, Codec, ControlRecord};
 use state_machine::{KeyValue, LogRecord, for_each_record};
 use storage::error::StorageError;
 use storage::files;
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob, mutant};
 
 use super::voters;
 
@@ -144,7 +144,8 @@ fn encode(image: &Image, voters: &VoterSet, last: TimestampMs) -> Bytes {
         let mut batch = BatchBuilder::new(Codec::None)
             .base_offset(next)
             .leader_epoch(epoch);
-        while batch.size() < BATCH_BYTES
+        while batch.size()
+            < knob!("bytes of a batch in a metadata snapshot": BATCH_BYTES, 100..=1_000)
             && let Some(record) = records.next()
         {
             let KeyValue { key, value } = Record::new(record).encode();

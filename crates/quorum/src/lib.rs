@@ -68,7 +68,7 @@ use storage::log::Log;
 use storage::write::log_driver::{Done, RETRY_MS, next_job};
 use tokio::sync::Notify;
 use types::{
-    BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, mutant,
+    BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, knob, mutant,
 };
 
 use self::checkpoint::Snapshot;
@@ -318,7 +318,10 @@ impl<E: Env> QuorumTask<E> {
     fn ask_all(&mut self, first: Question) {
         let now = self.quorum.now();
         let more = std::iter::from_fn(|| self.mailbox.questions.try_recv().ok());
-        for (request, reply) in std::iter::once(first).chain(more).take(QUESTIONS_PER_TURN) {
+        for (request, reply) in std::iter::once(first)
+            .chain(more)
+            .take(knob!("requests to the controller in a turn": QUESTIONS_PER_TURN))
+        {
             let is_full = |log: &MetadataLog<E>| log.replica.is_leader() && !log.store.has_room();
             // Sessions run out meanwhile, and most heartbeats write nothing.
             let is_heartbeat = matches!(request, Request::BrokerHeartbeat(_));

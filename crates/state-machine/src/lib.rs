@@ -131,6 +131,11 @@ pub trait StateMachine {
     /// ones, so the core must mark where such a decision begins and ends.
     const BATCH_RECORDS_MAX: usize = usize::MAX;
 
+    /// The same limit for the decision with these records.
+    fn batch_records_max(_records: &[Self::Record]) -> usize {
+        Self::BATCH_RECORDS_MAX
+    }
+
     /// Decides on a request. The answer is added to `out` now, or by a later decision.
     fn handle(
         &self,

@@ -309,7 +309,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
                     at: host.standing().position,
                 })
             };
-            let mut batches = decision.records.chunks(M::BATCH_RECORDS_MAX);
+            let mut batches = (decision.records).chunks(M::batch_records_max(&decision.records));
             let checked = match &self.phase {
                 Phase::Active(active) if !mutant!("TXN-16") => active.0.check(&decision.records),
                 _ => Ok(()),

@@ -10,7 +10,7 @@ use flow::wait::pause;
 use metadata::Image;
 use metadata::bucket::IndexRef;
 use records::crc32c;
-use types::{TopicPartition, mutant};
+use types::{TopicPartition, knob, mutant};
 
 use crate::format::{BlockEntry, Extent, snapshot};
 use crate::key::{self, Key, Kind, ObjectKey, SnapshotKey};
@@ -225,7 +225,7 @@ impl Bucket {
     }
 
     pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), TierError> {
-        for keys in keys.chunks(DELETES_MAX) {
+        for keys in keys.chunks(knob!("objects deleted at once": DELETES_MAX)) {
             self.store.delete(keys).await?;
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use state_machine::{Decision, StateMachine, Ticket};
-use types::{Mono, Now, ProducerEpoch, mutant, sometimes};
+use types::{Mono, Now, ProducerEpoch, knob, mutant, sometimes};
 
 use crate::draft::Draft;
 use crate::record::Record;
@@ -63,7 +63,10 @@ impl TransactionCoordinator {
     fn expire_ids(&self, soft: &mut Soft, now: Now, out: &mut Out) {
         let from = soft.expire_from.take().unwrap_or_default();
         let mut rest = self.transactions.range(from..);
-        for (id, txn) in rest.by_ref().take(EXAMINED_MAX) {
+        for (id, txn) in rest
+            .by_ref()
+            .take(knob!("transactional ids examined in a tick": EXAMINED_MAX))
+        {
             let idle_ms = now.wall.0.saturating_sub(txn.updated.0);
             if txn.state.is_idle() && idle_ms >= self.config.id_expiration_ms {
                 sometimes!(Rare: "a transactional id expires");

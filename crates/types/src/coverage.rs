@@ -79,17 +79,28 @@ mod points {
     thread_local! {
         /// For each of the [`POINTS`], whether this thread has reached it.
         static REACHED: RefCell<Vec<bool>> = const { RefCell::new(Vec::new()) };
+        /// The points since the last [`take_fresh`], in their order. `None` until its first call.
+        static FRESH: RefCell<Option<Vec<&'static Point>>> = const { RefCell::new(None) };
     }
 
     /// From now on, notes the points that this thread reaches. Forgets earlier ones.
     pub fn watch() {
         IS_WATCHED.store(true, Ordering::Relaxed);
         REACHED.set(vec![false; POINTS.len()]);
+        FRESH.set(None);
+    }
+
+    /// The points that this thread has reached since the last call. The first call after [`watch`]
+    /// returns none.
+    #[must_use]
+    pub fn take_fresh() -> Vec<&'static Point> {
+        FRESH.replace(Some(Vec::new())).unwrap_or_default()
     }
 
     /// The points that this thread has reached since [`watch`], by file and line.
     #[must_use]
     pub fn reached() -> Vec<&'static Point> {
+        FRESH.set(None);
         let all = POINTS.iter().zip(REACHED.take());
         let mut points: Vec<_> = all.filter_map(|(it, is)| is.then_some(it)).collect();
         points.sort_unstable();
@@ -110,6 +121,11 @@ mod points {
         REACHED.with_borrow_mut(|reached| {
             if let Some(is_reached) = reached.get_mut(index) {
                 *is_reached = true;
+            }
+        });
+        FRESH.with_borrow_mut(|fresh| {
+            if let Some(fresh) = fresh {
+                fresh.push(point);
             }
         });
     }

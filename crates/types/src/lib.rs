@@ -8,6 +8,7 @@ pub mod cluster_id;
 pub mod coverage;
 pub mod error_code;
 pub mod ids;
+pub mod knobs;
 pub mod lookup_map;
 pub mod mutants;
 pub mod offset;

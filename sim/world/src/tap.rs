@@ -47,8 +47,14 @@ pub enum Tapped {
 }
 
 pub(crate) type Tap = Box<dyn FnMut(&mut World, Tapped) + Send>;
+pub(crate) type AfterPoll = Box<dyn FnMut(&mut World, NodeId) + Send>;
 
 impl World {
+    /// Calls `after` after each poll, with the node of the task. It comes after the observers and the tap.
+    pub fn after_each_poll(&mut self, after: impl FnMut(&mut World, NodeId) + Send + 'static) {
+        self.after_poll = Some(Box::new(after));
+    }
+
     /// Calls `tap` after each poll with what the first `nodes` nodes have done. Bytes for other
     /// nodes are left out.
     pub fn tap(&mut self, nodes: usize, tap: impl FnMut(&mut World, Tapped) + Send + 'static) {

@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use shard::Errand;
 use storage::write::log_driver::next_job;
 use tokio::sync::mpsc;
+use types::knob;
 
 use crate::coordinators::Coordinators;
 use crate::coordinators::lanes::Lanes;
@@ -30,7 +31,7 @@ pub(crate) async fn run_errands<E: Env>(
     let mut running: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let mut errands = Vec::new();
     loop {
-        let more = queue.recv_many(&mut errands, ERRANDS_PER_TURN);
+        let more = queue.recv_many(&mut errands, knob!("errands in a turn": ERRANDS_PER_TURN));
         if let Either::First(0) = race(more, next_job(&mut running)).await {
             return;
         }

@@ -13,7 +13,7 @@ use metadata::Image;
 use peers::Peers;
 use protocol::{Request, Str};
 use tokio::sync::{Semaphore, oneshot};
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, knob};
 
 use crate::cluster::ClusterView;
 
@@ -95,7 +95,9 @@ impl<R: Batched> Queue<R> {
         (self.taken < number).then(|| {
             let (group, next) = (
                 R::group_id(&self.waiting[0].0),
-                self.waiting.iter().take(ITEMS_MAX),
+                self.waiting
+                    .iter()
+                    .take(knob!("items in a request to a coordinator": ITEMS_MAX)),
             );
             let count = next.take_while(|it| R::group_id(&it.0) == group).count();
             self.taken += count;

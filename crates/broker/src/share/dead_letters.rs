@@ -21,7 +21,9 @@ use shard::{Isolation, Produce, ShardMessage, Unsynced, policy};
 use share::ShareKey;
 use share::partition::{DeadLetter, whole_batches};
 use tokio::sync::{Semaphore, oneshot};
-use types::{ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, mutant};
+use types::{
+    ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, knob, mutant,
+};
 
 use super::log::{Found, Log, READ_BYTES};
 use super::settings::GroupSettings;
@@ -61,7 +63,7 @@ impl<E: Env> DeadLetterSender<E> {
     pub fn new(env: &E, dialer: &Dialer) -> DeadLetterSender<E> {
         DeadLetterSender {
             peers: Peers::new(env.clone(), dialer, NETWORK_MS),
-            turns: Semaphore::new(WRITES_MAX),
+            turns: Semaphore::new(knob!("writes of dead letters at once": WRITES_MAX, 1..=1)),
         }
     }
 }
@@ -187,7 +189,9 @@ impl Writer {
             let records = body.and_then(|body| RecordIter::new(header, body).ok());
             let next = header.next_offset().0;
             at = self.add_some(at..next, letters, records);
-            if at < next || decoded > DECODED_BYTES_MAX {
+            if at < next
+                || decoded > knob!("bytes decoded for dead letters": DECODED_BYTES_MAX, 1..=500)
+            {
                 return NextOffset(at);
             }
         }

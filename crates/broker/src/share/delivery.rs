@@ -23,7 +23,7 @@ use share::partition::{
 use share::{DeliveryState, ShareKey};
 use storage::write::log_driver::next_job;
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, mutant};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, knob, mutant};
 
 use self::fetches::{Fetches, ReadDone};
 use super::dead_letters::{self, Failure};
@@ -173,7 +173,7 @@ impl<E: Env> Task<E> {
                 Either3::Third(Either3::Second(Some(message))) => self.handle(message),
                 Either3::Third(Either3::First(()) | Either3::Third(())) => {}
             }
-            for _ in 0..MESSAGES_PER_TURN {
+            for _ in 0..knob!("messages of a share partition in a turn": MESSAGES_PER_TURN) {
                 match self.inbox.try_recv() {
                     Ok(message) => self.handle(message),
                     Err(_) => break,

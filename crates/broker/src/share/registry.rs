@@ -10,7 +10,7 @@ use env::Env;
 use share::ShareKey;
 use share::session::{Member, Sessions};
 use tokio::sync::{Semaphore, mpsc};
-use types::{PartitionIndex, TopicPartition, Uuid};
+use types::{PartitionIndex, TopicPartition, Uuid, knob};
 
 use super::delivery::{self, Message};
 use crate::share::services::ShareServices;
@@ -48,7 +48,7 @@ impl Default for Shares {
     fn default() -> Shares {
         Shares {
             registry: Mutex::default(),
-            reads: Arc::new(Semaphore::new(READS_MAX)),
+            reads: Arc::new(Semaphore::new(knob!("reads of queues at once": READS_MAX))),
             file_reads: Arc::new(Semaphore::new(READS_MAX)),
             kept_bytes: Arc::new(Semaphore::new(KEPT_BYTES_MAX)),
         }

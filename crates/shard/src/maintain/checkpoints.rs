@@ -1,6 +1,7 @@
 //! Decides when logs write a checkpoint for recovery (docs/internals/storage.md).
 
 use env::Env;
+use types::knob;
 
 use super::queue::Chore::Checkpoint;
 use crate::Shard;
@@ -48,7 +49,9 @@ impl<E: Env> Shard<E> {
             if replica.high_watermark() == replica.log_end() {
                 driver.log.forget_checkpoints_in_memory();
             }
-            let distance = hosted.partition.checkpoint_distance(SLOW_DISTANCE);
+            let distance = hosted.partition.checkpoint_distance(
+                knob!("bytes between checkpoints of a slow log": SLOW_DISTANCE, 100..=4_000),
+            );
             if hosted.partition.checkpoint(distance) {
                 dirty.push(id);
                 let next = Some(now.after_ms(PAUSE_MS));
@@ -64,7 +67,12 @@ impl<E: Env> Partition<E> {
         let is_early = work.env.buggify("early checkpoint");
         let (distance, in_memory) = match is_early {
             true => (0, 0),
-            false => (self.checkpoint_distance(BUSY_DISTANCE), MEMORY_DISTANCE),
+            false => (
+                self.checkpoint_distance(
+                    knob!("bytes between checkpoints of a busy log": BUSY_DISTANCE, 500..=8_000),
+                ),
+                knob!("bytes between checkpoints in memory": MEMORY_DISTANCE, 100..=4_000),
+            ),
         };
         if self.is_in_step() {
             let (state, committed) = (self.replica.log_state(), self.replica.high_watermark());

@@ -13,7 +13,7 @@ use rand_core::Rng;
 use storage::compaction::{
     CompactionConfig, CompactionError, CompactionOrder, Dirt, Pass, Replacement,
 };
-use types::{Now, Offset, TopicPartition};
+use types::{Now, Offset, TopicPartition, knob};
 
 use super::cleaner::{PassPace, Place, Ticket};
 use super::queue::Chore::Compaction;
@@ -110,7 +110,7 @@ impl<E: Env> Shard<E> {
             if let Slot::Open(hosted) = slot {
                 rolls += usize::from(hosted.partition.roll_if_overdue(&mut self.work));
             }
-            if rolls == ROLLS_AT_ONCE {
+            if rolls == knob!("overdue logs rolled at once": ROLLS_AT_ONCE, 1..=1) {
                 self.compactions.last_rolled = Some(*id);
                 return;
             }

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use env::Env;
 use partition::{Durability, Input, ProducerState};
-use types::{ProducerId, TopicPartition};
+use types::{ProducerId, TopicPartition, knob};
 
 use crate::Shard;
 use crate::partition::Partition;
@@ -50,7 +50,7 @@ impl<E: Env> Shard<E> {
             let partition = if producer.is_some() {
                 Bound::Included(*id)
             } else if hosted.partition.clean_up(&mut self.work)
-                || producers >= ProducerState::EXPIRY_STEP
+                || producers >= knob!("producers in a step of expiry": ProducerState::EXPIRY_STEP)
             {
                 Bound::Excluded(*id)
             } else {
@@ -111,10 +111,12 @@ impl<E: Env> Partition<E> {
     /// A new coordinator reads its whole log while its clients wait, and only closed segments are
     /// compacted. So this closes a segment as soon as a pass is worth it. Returns whether it is due.
     fn roll_for_compaction(&mut self, work: &mut Work<E>) -> bool {
-        metadata::names::is_internal(&self.topic) && self.config.compacts() && {
-            let closed = self.driver.log.closed_bytes();
-            self.roll_above(work, closed + closed.max(INTERNAL_SEGMENT_BYTES_MIN))
-        }
+        metadata::names::is_internal(&self.topic)
+            && self.config.compacts()
+            && {
+                let closed = self.driver.log.closed_bytes();
+                self.roll_above(work, closed + closed.max(knob!("bytes of an internal segment": INTERNAL_SEGMENT_BYTES_MIN, 300..=4_000)))
+            }
     }
 
     /// Returns whether the log has more than `bytes`.

@@ -21,7 +21,7 @@ use records::BatchHeader;
 use storage::error::AppendError;
 use storage::pulse::Pulse;
 use storage::write::log_driver::{Done, LogDriver, Pace, Place};
-use types::{ErrorCode, Mono, Offset, TopicPartition};
+use types::{ErrorCode, Mono, Offset, TopicPartition, knob};
 
 use self::open::{OpenLog, log_config};
 use self::waiting::{Consumers, Fetches, Requests};
@@ -302,7 +302,11 @@ impl<E: Env> Partition<E> {
                             1
                         };
                         let at = now.mono.after_ms(factor * SYNC_DELAY_MS);
-                        self.driver.sync_by(upto, at, SYNC_BYTES);
+                        self.driver.sync_by(
+                            upto,
+                            at,
+                            knob!("bytes that start a sync": SYNC_BYTES, 100..=4_000),
+                        );
                     } else {
                         self.driver.sync(upto);
                     }

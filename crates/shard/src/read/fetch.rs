@@ -17,7 +17,7 @@ use flow::permit::NO_CLIENT;
 use flow::wait::rare_pause;
 use futures_util::{StreamExt, stream};
 use storage::read::ReadPlan;
-use types::{mutant, sometimes};
+use types::{knob, mutant, sometimes};
 
 use super::turns::{FileRead, Turn, Turns};
 use crate::{Batches, FetchAnswer, Read, ReadPattern, Reader};
@@ -188,7 +188,7 @@ fn files_at_once<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     // The logs need the last descriptors for their writes.
     match plans(answers).any(ReadPlan::lacks_descriptor) {
         true => 1,
-        false => READS_AT_ONCE,
+        false => knob!("files read at once": READS_AT_ONCE),
     }
 }
 

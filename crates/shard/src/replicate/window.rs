@@ -5,7 +5,7 @@
 
 use protocol::FetchResponse;
 use records::BatchHeader;
-use types::Mono;
+use types::{Mono, knob};
 
 const FIRST_BYTES: usize = 256 * 1024;
 /// A follower appends so many batches in about 2 ms.
@@ -74,7 +74,8 @@ impl Window {
         let is_full = load.bytes >= self.bytes / 4;
         self.behind_since = self.behind_since.or(Some(now)).filter(|_| is_full);
         let round = now.since(self.last_answer.replace(now).unwrap_or(now));
-        let mut batches_max = BATCHES_MAX.max(round.as_millis() as usize * BATCHES_PER_MS);
+        let mut batches_max = knob!("batches in a response to a follower": BATCHES_MAX)
+            .max(round.as_millis() as usize * BATCHES_PER_MS);
         if (self.behind_since).is_some_and(|it| now >= it.after_ms(PATIENCE_MS)) {
             batches_max *= HURRY;
         }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use metadata::Image;
 use state_machine::{Decision, StateMachine, Ticket, With};
-use types::{LeaderEpoch, Mono, NextOffset, Now, Offset, TimestampMs};
+use types::{LeaderEpoch, Mono, NextOffset, Now, Offset, TimestampMs, knob};
 
 use crate::state::{ShareKey, StateBatch, merge};
 
@@ -172,7 +172,10 @@ impl StateMachine for ShareCoordinator {
     }
 
     fn deadline(&self, soft: &Soft) -> Option<Mono> {
-        if self.surplus(soft) > SURPLUS_RECORDS_MAX.max(self.partitions.len()) {
+        if self.surplus(soft)
+            > knob!("surplus records of share state": SURPLUS_RECORDS_MAX, 5..=50)
+                .max(self.partitions.len())
+        {
             return Some(Mono(0));
         }
         (self.replayed > soft.pruned).then_some(soft.prune_at)

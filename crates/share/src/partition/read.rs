@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use records::{Batch, BatchError, BatchHeader, Batches, RecordIter, RecordView};
-use types::{Offset, Wall};
+use types::{Offset, Wall, knob};
 
 use super::Rules;
 
@@ -62,7 +62,8 @@ impl LogRead {
         rules: &Rules,
         decompressed_bytes_max: usize,
     ) -> LogRead {
-        let (mut batches, mut room, mut malformed_time) = (Vec::new(), INSPECTED_MAX, None);
+        let mut room = knob!("records inspected in a read of a queue": INSPECTED_MAX, 1..=10);
+        let (mut batches, mut malformed_time) = (Vec::new(), None);
         let (mut decompressed, mut aborted) = (0, aborted.to_vec());
         aborted.sort_unstable_by_key(|it| (it.producer_id, it.offsets.end));
         for batch in whole_batches(chunks) {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use env::{Disk, DiskEntry, EntryKind};
 use futures_util::future::join_all;
-use types::{PartitionIndex, Uuid};
+use types::{PartitionIndex, Uuid, knob};
 
 use crate::error::StorageError;
 use crate::format::files;
@@ -47,7 +47,7 @@ pub async fn partitions<D: Disk>(disk: &D, path: &Path) -> Result<Vec<PartitionD
             }),
         );
     }
-    for part in dirs.chunks_mut(READS_MAX) {
+    for part in dirs.chunks_mut(knob!("topic ids read at once": READS_MAX)) {
         let ids = join_all(part.iter().map(|dir| read_metadata(disk, &dir.path))).await;
         for (dir, id) in part.iter_mut().zip(ids) {
             dir.topic_id = id?;

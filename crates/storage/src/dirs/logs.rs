@@ -14,7 +14,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use env::{Disk, Wall};
 use partition::ProducerRow;
 use tokio::sync::{Mutex, Semaphore};
-use types::{NextOffset, Offset, TopicPartition, Uuid, mutant};
+use types::{NextOffset, Offset, TopicPartition, Uuid, knob, mutant};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dirs::dir::{mark_deleted, remove_all, remove_dir};
@@ -74,8 +74,10 @@ impl<D: Disk> Logs<D> {
             journals: dirs.iter().map(journal).collect(),
             placement: Arc::new(Placement::new(dirs)),
             leases: Leases::default(),
-            opens: Arc::new(Semaphore::new(OPENS_MAX)),
-            removals: Arc::new(Semaphore::new(REMOVALS_MAX)),
+            opens: Arc::new(Semaphore::new(knob!("logs opened at once": OPENS_MAX))),
+            removals: Arc::new(Semaphore::new(
+                knob!("logs deleted at once": REMOVALS_MAX, 1..=1),
+            )),
             budget: FileBudget::new(open_files_max),
             changes: Leases::default(),
             deletions: Arc::default(),

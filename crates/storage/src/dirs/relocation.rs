@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use env::{Disk, File, IoClass, OpenMode, OpenOptions, SyncKind};
 use futures_util::future::{join, join_all};
-use types::mutant;
+use types::{knob, mutant};
 
 use crate::config::LogIdentity;
 use crate::dirs::dir::{mark_deleted, remove_all};
@@ -223,7 +223,13 @@ impl<D: Disk> Relocation<D> {
             ForwardReader::<D>::new(Some(from), u64::from(row.size), IoClass::Background)
                 .reading_ahead();
         let mut cursor = Cursor::start(row, self.identity.seed());
-        while let Some(piece) = cursor.read(&mut source, PIECE_BYTES).await? {
+        while let Some(piece) = cursor
+            .read(
+                &mut source,
+                knob!("bytes of a moved piece": PIECE_BYTES, 4_096..=16_384),
+            )
+            .await?
+        {
             let mut len = 0;
             cursor.each_batch(piece.clone(), |batch| len += batch.bytes().len())?;
             to.append(piece.slice(..len)).await?;
@@ -253,7 +259,11 @@ impl<D: Disk> Relocation<D> {
         for outdated in self.other_files(&self.copy).await? {
             files::remove(&self.logs.disk, &self.copy.join(outdated)).await?;
         }
-        for names in self.other_files(&self.source).await?.chunks(FILES_AT_ONCE) {
+        for names in self
+            .other_files(&self.source)
+            .await?
+            .chunks(knob!("files moved at once": FILES_AT_ONCE))
+        {
             // All must end before an error lets the copy be deleted.
             let copies = join_all(names.iter().map(|name| self.copy_file(name))).await;
             copies.into_iter().collect::<io::Result<()>>()?;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use env::Disk;
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset, knob, mutant};
 
 use crate::error::ReadError;
 use crate::log::{Health, Log};
@@ -90,7 +90,12 @@ impl<D: Disk> Log<D> {
             // There is a gap after compaction.
             return self.read(next, max, max_bytes, min_one);
         }
-        let plan = self.file_plan(from, max, max_bytes.min(READ_BYTES_MAX), min_one);
+        let plan = self.file_plan(
+            from,
+            max,
+            max_bytes.min(knob!("bytes of a read": READ_BYTES_MAX, 100..=4_096)),
+            min_one,
+        );
         if plan.row().size == 0 {
             // Not even the first batch is written completely, so the file may not exist.
             return Ok(ReadPlan::memory(Vec::new(), None));

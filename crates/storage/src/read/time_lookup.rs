@@ -11,7 +11,7 @@ use env::Disk;
 use records::compression::QUICK_BYTES_MAX;
 use records::search::{self, TimestampedOffset};
 use records::{Batch, BatchError, Batches};
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob};
 
 use crate::error::ReadError;
 use crate::format::index::SegmentIndex;
@@ -102,7 +102,10 @@ impl Goal {
         if plan.from.0 < plan.row().next.min(plan.max.0) {
             let read = plan.run().await?;
             if !read.bytes.is_empty() && read.next > plan.from {
-                (plan.from, plan.max_bytes) = (read.next, STEP);
+                (plan.from, plan.max_bytes) = (
+                    read.next,
+                    knob!("bytes of a step of a search by time": STEP, 100..=2_000),
+                );
                 return Ok(Some(read.bytes));
             }
         }
@@ -186,7 +189,12 @@ impl<D: Disk> Log<D> {
             let on_disk = row.base < written.segment
                 || row.base == written.segment && from.0 < written.offset.0;
             if wanted && on_disk {
-                files.push(self.file_plan(from, max, FIRST_STEP, true));
+                files.push(self.file_plan(
+                    from,
+                    max,
+                    knob!("bytes of a step of a search by time": FIRST_STEP, 100..=2_000),
+                    true,
+                ));
             }
         }
         let active = self.segments.active();

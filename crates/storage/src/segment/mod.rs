@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use env::{Disk, OpenMode, Wall};
 use partition::{EpochCache, LogState};
 use records::BatchHeader;
+use types::knob;
 
 use crate::config::LogConfig;
 use crate::format::index::{IndexBuilder, SegmentIndex, TxnEntry};
@@ -357,7 +358,7 @@ impl<D: Disk> Active<D> {
         size > u64::from(config.segment_bytes)
             || waited > config.segment_ms
             || self.builder.index_bytes() + 8 > config.index_max_bytes as usize
-            || self.builder.index().txns.len() >= ABORTS_MAX
+            || self.builder.index().txns.len() >= knob!("aborts in a segment": ABORTS_MAX)
             || !self.can_index(batch)
     }
 

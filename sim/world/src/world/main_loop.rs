@@ -328,6 +328,10 @@ impl World {
         if !tapped.is_empty() {
             self.tell_observers(tapped)?;
         }
+        if let Some(mut after) = self.after_poll.take() {
+            after(self, NodeId(node));
+            self.after_poll = Some(after);
+        }
         if main_ended {
             self.stop(NodeId(node), Stop::Exited, Rule::Drawn);
         }

@@ -15,7 +15,7 @@ use crate::node::NodeId;
 use crate::profile::Profile;
 use crate::seed::{ChaCha8Rng, Mixer};
 use crate::shared::{Core, Shared};
-use crate::tap::Tap;
+use crate::tap::{AfterPoll, Tap};
 use crate::trace::{Fingerprint, Trace, TraceOptions};
 
 pub use self::failure::Failure;
@@ -55,6 +55,7 @@ pub struct World {
     actions: Vec<Option<Action>>,
     observers: Vec<Box<dyn Observer>>,
     pub(crate) tap: Option<Tap>,
+    pub(crate) after_poll: Option<AfterPoll>,
     failure: Option<Failure>,
     polls: u64,
     moment: (u64, u64),
@@ -78,6 +79,7 @@ impl World {
             actions: Vec::new(),
             observers: Vec::new(),
             tap: None,
+            after_poll: None,
             failure: None,
             polls: 0,
             moment: (0, 0),

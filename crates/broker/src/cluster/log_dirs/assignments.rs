@@ -12,7 +12,7 @@ use metadata::{Image, PartitionRegistration};
 use protocol::AssignReplicasToDirsRequest;
 use protocol::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use storage::placement::Placement;
-use types::{TopicPartition, Uuid};
+use types::{TopicPartition, Uuid, knob};
 
 use super::LogDirs;
 
@@ -56,7 +56,7 @@ fn difference(image: &Image, placement: &Placement) -> Option<AssignReplicasToDi
         (registration.directory(me.id) != Some(dir) && !waits_for_disk).then_some((dir, id))
     });
     let mut dirs: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
-    for (dir, id) in unreported.take(PARTITIONS_MAX) {
+    for (dir, id) in unreported.take(knob!("directories reported at once": PARTITIONS_MAX)) {
         let partitions = dirs.entry(dir).or_default().entry(id.topic_id).or_default();
         partitions.push(PartitionData {
             partition_index: id.partition.0,

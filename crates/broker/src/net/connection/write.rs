@@ -14,7 +14,7 @@ use env::{Clock, Either, Env, race};
 use flow::memory::{Account, OVER_LIMIT_MS_MAX};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
-use types::Mono;
+use types::{Mono, knob};
 
 use super::{End, Patience, Pending, len};
 use crate::guard::rejections::{Closing, Reason};
@@ -145,7 +145,11 @@ async fn write_all<E: Env>(
     let clock = patience.admission.cluster.env.clock();
     let mut pace = Pace::begin(clock.mono(), deadline);
     while !rest.is_empty() {
-        let write = writer.write_vectored(&rest[..rest.len().min(CHUNKS_MAX)]);
+        let write = writer.write_vectored(
+            &rest[..rest
+                .len()
+                .min(knob!("chunks in a write to a connection": CHUNKS_MAX))],
+        );
         match race(write, clock.sleep_until(pace.next_check())).await {
             Either::First(Ok(0)) => return Err(End::Io(std::io::ErrorKind::WriteZero.into())),
             Either::First(Ok(written)) => {

@@ -16,7 +16,7 @@ use protocol::{
     InitProducerIdRequest, InitProducerIdResponse, MetadataResponse, ProduceResponse, Request, Str,
 };
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, Mono, ProducerId, Uuid};
+use types::{ErrorCode, Mono, ProducerId, Uuid, knob};
 
 use super::partitioner::{Sticky, partition_of_key};
 use super::queues::Queues;
@@ -199,7 +199,7 @@ impl<E: Env> Sender<E> {
             Either3::First(event) => self.on_event(event),
             Either3::Second(Some(command)) => {
                 self.on_command(command);
-                for _ in 1..COMMANDS_AT_ONCE {
+                for _ in 1..knob!("commands of a producer in a turn": COMMANDS_AT_ONCE) {
                     match self.inbox.try_recv() {
                         Ok(command) => self.on_command(command),
                         Err(_) => break,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Disk, File, IoClass};
 use futures_util::future::join;
-use types::{Offset, mutant};
+use types::{Offset, knob, mutant};
 
 use super::cursor::Cursor;
 use super::draft::Limits;
@@ -263,7 +263,11 @@ impl<D: Disk> Pass<D> {
             .as_ref()
             .expect(NOT_OFFLOADED)
             .has_room(&next.row, &self.limits);
-        if !is_covered || next.is_damaged || !has_room || merged >= SOURCES_MAX {
+        if !is_covered
+            || next.is_damaged
+            || !has_room
+            || merged >= knob!("segments merged into one": SOURCES_MAX, 2..=3)
+        {
             return None;
         }
         self.sources.pop_front().map(|next| next.row)

@@ -3,7 +3,7 @@
 use env::{Clock, Disk, race};
 use futures_util::future::{FutureExt, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use types::{mutant, sometimes};
+use types::{knob, mutant, sometimes};
 
 use super::writer::{RETRY_MS, Writer};
 
@@ -115,10 +115,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
 /// the logs. So these are only as many as needed to end the round with a quarter of that space left.
 fn logs_due(all: usize, left: usize, taken: u64, free: u64) -> usize {
     if free == 0 {
-        return SETTLING_MAX;
+        return knob!("logs settling at once": SETTLING_MAX);
     }
     let due = (all as u64 * taken * 4 / (3 * (taken + free))) as usize;
-    due.saturating_sub(all - left).clamp(1, SETTLING_MAX)
+    due.saturating_sub(all - left)
+        .clamp(1, knob!("logs settling at once": SETTLING_MAX))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use env::{Clock, Disk, Either, File, OpenMode, OpenOptions, SyncKind, race};
 use futures_util::future;
 use tokio::sync::Notify;
-use types::{Uuid, mutant, sometimes};
+use types::{Uuid, knob, mutant, sometimes};
 
 use super::format::Group;
 use super::space::{Size, Space};
@@ -315,7 +315,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     fn limits(&self) -> Option<Limits> {
         (self.size.ring_bytes() > 0).then(|| Limits {
             group_bytes: self.size.group_bytes_max() as usize,
-            log_bytes: (self.size.ring_bytes() / 16).min(LOG_BYTES_MAX) as usize,
+            log_bytes: (self.size.ring_bytes() / 16)
+                .min(knob!("bytes of a log in the journal": LOG_BYTES_MAX, 200..=4_096))
+                as usize,
             busy_bytes: (self.size.ring_bytes() / 64) as usize,
         })
     }

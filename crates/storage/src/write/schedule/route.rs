@@ -1,5 +1,7 @@
 //! Decides whether the batches of a sync go to the [journal](crate::write::journal).
 
+use types::knob;
+
 use crate::format::state::Mark;
 
 /// Larger writes are not worth their copies in the journal.
@@ -22,12 +24,14 @@ impl Traffic {
     /// Whether the batches between the marks are few enough for an entry. `is_awaited` says whether a
     /// client waits for them.
     pub(crate) fn fits_entry(self, from: Mark, to: Mark, is_awaited: bool) -> bool {
-        let most = if self.average_bytes > ENTRY_BYTES_MAX as usize {
+        let most = if self.average_bytes
+            > knob!("bytes of a journal entry": ENTRY_BYTES_MAX, 100..=2_000) as usize
+        {
             STRAY_ENTRY_BYTES_MAX
         } else if is_awaited && !self.is_large {
             AWAITED_ENTRY_BYTES_MAX
         } else {
-            ENTRY_BYTES_MAX
+            knob!("bytes of a journal entry": ENTRY_BYTES_MAX, 100..=2_000)
         };
         from.segment == to.segment && (1..=most).contains(&(to.position - from.position))
     }
