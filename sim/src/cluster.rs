@@ -184,7 +184,6 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         listeners: listeners.into_iter().map(listener).collect(),
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
         log_dir: LOG_DIRS[0].into(),
-        objects: None,
         features: if cluster.begins_old {
             &broker::FEATURES[..1]
         } else {

@@ -39,7 +39,7 @@ struct Metadata {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Upload {
     head: Head,
-    /// What the manifest names, each with its end. The last one is new.
+    /// What the manifest names, each with its end. One of them is new.
     chunks: Vec<(ObjectId, NextOffset)>,
 }
 
@@ -57,6 +57,8 @@ pub struct State {
 pub enum Action {
     /// A leader uploads, on the state with this number.
     Upload(usize),
+    /// The same for a compaction, which replaces the first chunk.
+    Rewrite(usize),
     /// The controller gets the request for the upload with this number.
     Commit(usize),
     Trim(i64),
@@ -118,15 +120,19 @@ impl State {
         }
     }
 
-    fn upload(&mut self, base: &Metadata) -> Option<()> {
+    fn upload(&mut self, base: &Metadata, rewrites: bool) -> Option<()> {
         let head = base.head?;
         let id = |nonce| ObjectId {
             space: base.spaces.own,
             stamp: head.version,
             nonce: 2 * self.uploads.len() as u64 + nonce,
         };
-        let (mut chunks, end) = (self.chunks(&head), head.next_upload(Offset(0))?.next());
-        chunks.push((id(0), end));
+        let mut chunks = self.chunks(&head);
+        match rewrites {
+            true => chunks.first_mut()?.0 = id(0),
+            false => chunks.push((id(0), head.next_upload(Offset(0))?.next())),
+        }
+        let end = chunks.last()?.1;
         let manifest = Some(IndexRef {
             id: id(1),
             bytes: 1,
@@ -191,6 +197,7 @@ impl Model for Sweeps {
         let (states, now) = (0..state.history.len(), state.now());
         if state.uploads.len() < self.uploads {
             actions.extend(states.clone().map(Action::Upload));
+            actions.extend(states.clone().map(Action::Rewrite));
         }
         // A new history has other broker epochs, so no older request reaches it.
         let is_own = |at: &usize| state.uploads[*at].manifest().space == now.spaces.own;
@@ -210,7 +217,8 @@ impl Model for Sweeps {
         let (mut state, Metadata { spaces, head }) = (before.clone(), before.now());
         let version = spaces.last_version + 1;
         match action {
-            Action::Upload(at) => state.upload(&before.history[at])?,
+            Action::Upload(at) => state.upload(&before.history[at], false)?,
+            Action::Rewrite(at) => state.upload(&before.history[at], true)?,
             Action::Commit(at) => {
                 let change = HeadChange::Extend(state.uploads[at].head);
                 state.commit(Some((*head)?.after(&change, version)?));

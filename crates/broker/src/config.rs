@@ -163,7 +163,27 @@ pub struct ClusterConfig {
     /// Nodes on other machines can call this node. If it founds a cluster alone, it then waits for their calls before
     /// it serves clients: it may be their voter, with an emptied disk.
     pub is_reachable: bool,
+    /// The bucket that all nodes share, for tiered topics (`ottla.objects.url`).
+    pub objects: Option<Objects>,
 }
+
+/// An object store. Two are equal if they are the same instance.
+#[derive(Clone, Debug)]
+pub struct Objects(pub(crate) std::sync::Arc<dyn env::ObjectStore>);
+
+impl From<std::sync::Arc<dyn env::ObjectStore>> for Objects {
+    fn from(store: std::sync::Arc<dyn env::ObjectStore>) -> Objects {
+        Objects(store)
+    }
+}
+
+impl PartialEq for Objects {
+    fn eq(&self, other: &Objects) -> bool {
+        std::sync::Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Objects {}
 
 /// A node's configuration.
 #[derive(Clone, Debug)]
@@ -183,8 +203,6 @@ pub struct BrokerConfig {
     pub features: &'static [metadata::features::SupportedFeature],
     /// Sees each step of the replicas. Only the simulator has one.
     pub observer: Option<std::sync::Arc<dyn crate::StepObserver>>,
-    /// The bucket for tiered topics (`ottla.objects.url`).
-    pub objects: Option<std::sync::Arc<dyn env::ObjectStore>>,
     /// The first of `log.dirs`. It has the metadata log and the identity of the node.
     pub log_dir: PathBuf,
     /// The rest of `log.dirs`.

@@ -38,7 +38,7 @@ mod guard;
 pub mod monitor;
 mod share;
 
-pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
+pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, Objects, OpenFiles, Roles};
 pub use guard::{ListenerSecurity, SaslConfig, SecurityConfig};
 pub use metadata::features::SUPPORTED as FEATURES;
 pub use monitor::findings;

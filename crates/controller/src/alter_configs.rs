@@ -320,7 +320,6 @@ impl Controller {
             ResourceType::Broker => {
                 validate::broker(&then, target.name.is_empty())?;
                 self.check_agreed_keys(target, &then)?;
-                self.check_tiering_defaults(&then)?;
                 // A stored value must not stand in the way of other changes.
                 let mut new = then.iter().filter(|(name, it)| now.get(*name) != Some(it));
                 if let Some(why) = new.find_map(|(name, it)| runtime::refusal(name, it)) {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use metadata::bucket::{Head, HeadChange, NO_HEAD, Spaces};
 use metadata::features::{OBJECTS_VERSION, supports};
-use metadata::{ConfigResource, Delta, PartitionRegistration, ResourceType, TopicImage, names};
+use metadata::{Delta, PartitionRegistration, names};
 use protocol::alter_partition_request::PartitionData;
 use protocol::{FeatureLevelRecord, Str};
 use types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid, mutant, sometimes};
@@ -42,39 +42,18 @@ impl Controller {
                  uploads, set remote.log.copy.disable=true instead.",
             ),
             (false, true) if !supports(self.features, OBJECTS_VERSION, 1) => invalid(NO_BUCKET),
-            (false, true) if names::is_internal(topic) => {
-                invalid(format!("{topic} is an internal topic, and cannot be tiered."))
-            }
+            (false, true) if names::is_internal(topic) => invalid(format!(
+                "{topic} is an internal topic, and cannot be tiered."
+            )),
             (false, true) if self.image.feature_level(OBJECTS_VERSION) == 0 => {
-                self.check_nodes(OBJECTS_VERSION, 1).or_else(|why| {
+                // A voter that never comes up must not stand in the way. Without a bucket, it would not start.
+                self.check_registered_nodes(OBJECTS_VERSION, 1).or_else(|why| {
                     invalid(format!(
                         "Each node must run with ottla.objects.url before a topic can be tiered. {why} of {OBJECTS_VERSION}."
                     ))
                 })
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Refuses a default of brokers that would compact a tiered topic.
-    pub(crate) fn check_tiering_defaults(&self, then: &BTreeMap<Str, Str>) -> Result<(), Refused> {
-        if !then
-            .get("log.cleanup.policy")
-            .is_some_and(|it| it.contains("compact"))
-        {
-            return Ok(());
-        }
-        let follows_default = |topic: &TopicImage| {
-            let resource = ConfigResource::new(ResourceType::Topic, topic.name.clone());
-            !self.image.configs(&resource).contains_key("cleanup.policy")
-        };
-        let mut topics = self.image.topics();
-        match topics.find(|it| it.config.tiering.is_some() && follows_default(it)) {
-            Some(topic) => invalid(format!(
-                "The tiered topic {} cannot be compacted: set cleanup.policy=delete on it first.",
-                topic.name
-            )),
-            None => Ok(()),
         }
     }
 

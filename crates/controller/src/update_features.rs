@@ -125,20 +125,26 @@ impl Controller {
         }
     }
 
-    pub(crate) fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
+    fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
+        let is_known =
+            |id| id == self.image.node_id() || self.image.controllers().any(|it| it.id == id);
+        match self.voters.iter().find(|id| !is_known(**id)) {
+            Some(id) => Err(format!(
+                "Controller {id} has not registered, and may not support this feature"
+            )),
+            None => self.check_registered_nodes(name, level),
+        }
+    }
+
+    pub(crate) fn check_registered_nodes(&self, name: &str, level: i16) -> Result<(), String> {
         let brokers = self
             .image
             .brokers()
             .map(|it| ("Broker", it.id, &it.features));
         // A controller stays registered after its removal, so only voters count.
-        let mut controllers = Vec::new();
-        for id in self.voters.iter().filter(|id| **id != self.image.node_id()) {
-            let registered = self.image.controllers().find(|it| it.id == *id);
-            let registered = registered.ok_or_else(|| {
-                format!("Controller {id} has not registered, and may not support this feature")
-            })?;
-            controllers.push(("Controller", *id, &registered.features));
-        }
+        let controllers = (self.image.controllers())
+            .filter(|it| it.id != self.image.node_id() && self.voters.contains(&it.id))
+            .map(|it| ("Controller", it.id, &it.features));
         for (role, id, features) in brokers.chain(controllers) {
             let found = features.iter().find(|it| *it.name == *name);
             let (min, max) = found.map_or((0, 0), |it| it.levels.clone().into_inner());

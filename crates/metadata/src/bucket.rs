@@ -46,6 +46,9 @@ pub struct Head {
     pub start: Offset,
     /// The end of the uploaded records.
     pub end: NextOffset,
+    /// The records before it are compacted. The disks may still have removed ones, so only the bucket
+    /// serves these offsets.
+    pub compacted: Offset,
     /// The leader epoch of the last uploaded batch.
     pub last_epoch: LeaderEpoch,
     /// The leader's log end when the uploads began. A replica may have deleted records before it on
@@ -60,7 +63,7 @@ pub struct Head {
 /// What a leader asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HeadChange {
-    /// Replaces the head, if that still has the same version.
+    /// Replaces the head after an upload or a rewrite of chunks, if it still has the same version.
     Extend(Head),
     /// Deletes the records before `start`. `bytes` is what remains of the head with this `version`.
     Trim {
@@ -79,6 +82,7 @@ impl Head {
             manifest: None,
             start: Offset(0),
             end: NextOffset(0),
+            compacted: Offset(0),
             last_epoch: LeaderEpoch::NONE,
             unprotected_end: NextOffset(0),
             bytes: 0,
@@ -108,6 +112,12 @@ impl Head {
         }
     }
 
+    /// The first offset that a replica may serve from its disk.
+    #[must_use]
+    pub fn local_start_min(&self) -> Offset {
+        self.start.max(self.compacted)
+    }
+
     /// The first offset that waits for its upload. `None` if neither tier has the records after `end`.
     #[must_use]
     pub fn next_upload(&self, local_start: Offset) -> Option<Offset> {
@@ -125,7 +135,7 @@ impl Head {
             HeadChange::Extend(new) => {
                 let is_current = new.version == self.version
                     && new.manifest.is_some_and(|it| it.id.stamp == self.version)
-                    && new.end > self.end;
+                    && new.end >= self.end;
                 let head = Head {
                     version: next_version,
                     start: new.start.max(self.start),
@@ -171,6 +181,7 @@ impl Head {
             version: self.version,
             log_start: self.start.0,
             tiered_end: self.end.0,
+            compacted_end: self.compacted.0,
             last_epoch: self.last_epoch.0,
             unprotected_end: self.unprotected_end.0,
             record_bytes: self.bytes.cast_signed(),
@@ -199,6 +210,7 @@ impl Head {
             manifest: (manifest.bytes > 0).then_some(manifest),
             start: Offset(record.log_start),
             end: NextOffset(record.tiered_end),
+            compacted: Offset(record.compacted_end),
             last_epoch: LeaderEpoch(record.last_epoch),
             unprotected_end: NextOffset(record.unprotected_end),
             bytes: record.record_bytes.cast_unsigned(),

@@ -71,6 +71,8 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     // From a later Kafka.
     "max.decompressed.message.bytes",
     "diskless.enable",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.copy.record.enable",
     "errors.deadletterqueue.group.enable",

@@ -293,7 +293,6 @@ async fn run_broker(env: SimEnv) {
         cluster_id: None,
         cluster: ClusterConfig::default(),
         security: Default::default(),
-        objects: None,
         features: broker::FEATURES,
         observer: None,
         log_dir: "/data".into(),

@@ -50,7 +50,6 @@ pub fn config(hosts: &[&str], index: usize) -> BrokerConfig {
             ..ClusterConfig::default()
         },
         log_dir: "/data".into(),
-        objects: None,
         features: broker::FEATURES,
         observer: None,
         more_log_dirs: Vec::new(),

@@ -190,7 +190,6 @@ impl Builder {
                 ..ClusterConfig::default()
             },
             security: Default::default(),
-            objects: None,
             features: broker::FEATURES,
             observer: None,
             log_dir,

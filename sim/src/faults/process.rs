@@ -113,7 +113,7 @@ async fn run(
         config.features = broker::FEATURES;
     }
     let has_own_disk = lock(&state).disk_in == DiskIn::Own;
-    config.objects = history.bucket().map(|it| it.store(&env));
+    config.cluster.objects = history.bucket().map(|it| it.store(&env).into());
     config.observer = Some(Arc::new(Steps::new(&history, id, has_own_disk)));
     let process = Process {
         schemas: validators.map(|make| make(&env)),

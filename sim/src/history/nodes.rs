@@ -298,7 +298,6 @@ impl Inner {
             is_damaged: harmed.any,
             io_may_fail: node.io_may_fail,
             may_lose_unsynced,
-            tiered_end: self.catalog.image.head(at).map_or(0, |it| it.end.0),
             may_lose_committed: harmed.hides > Hidden::Nothing
                 || self.may_be_unclean(at)
                 || (!synced && unclean.count() >= min_isr && (may_lose_unsynced || is_gone())),
@@ -311,6 +310,7 @@ impl Inner {
             .registers
             .entry(at)
             .or_insert_with(|| Register::new(at));
+        register.tiered_end = self.catalog.image.head(at).map_or(0, |it| it.end.0);
         let leader = register.leader();
         let found = register.seen((id, event.incarnation), &event.seen, terms, &mut self.judge);
         let is_replaced = leader.is_some() && leader != register.leader();

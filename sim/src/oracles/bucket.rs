@@ -155,9 +155,9 @@ impl Inner {
         let end = head.start.max(head.end.position());
         match *seen {
             Seen::Assigned { leader, .. } if leader == node => {
-                drop(tiers.elected.insert((node, at)))
+                tiers.elected.extend([(node, at)])
             }
-            Seen::Assigned { .. } => drop(tiers.elected.remove(&(node, at))),
+            Seen::Assigned { .. } => tiers.elected.retain(|it| *it != (node, at)),
             Seen::LogStart { log_start, .. } if is_known => {
                 self.judge.check("O1", log_start <= end, || {
                     format!(

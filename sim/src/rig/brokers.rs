@@ -233,7 +233,6 @@ fn broker_config(
             ..ClusterConfig::default()
         },
         security: Default::default(),
-        objects: None,
         features: broker::FEATURES,
         observer: None,
         log_dir: "/data".into(),

@@ -89,7 +89,7 @@ impl<E: Env> Node<E> {
         process: Process,
         before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<Node<E>, StartError> {
-        if config.objects.is_some() && config.features == features::SUPPORTED {
+        if config.cluster.objects.is_some() && config.features == features::SUPPORTED {
             config.features = features::WITH_BUCKET;
         }
         config.check().map_err(StartError::Settings)?;
@@ -178,7 +178,8 @@ impl<E: Env> Node<E> {
         let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
         let replication = Replication::new(replication_config(&config), image.clone());
         let (errands, errand_queue) = Errands::new();
-        let bucket = (config.objects.clone()).map(|store| BucketTasks::new(&env, store, &empty));
+        let bucket =
+            (config.cluster.objects.clone()).map(|it| BucketTasks::new(&env, it.0, &empty));
         let tiers = bucket.as_ref().map(|it| it.tiers.clone());
         let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, &tiers, errands);
         let is_broker = config.cluster.roles != Roles::Controller;

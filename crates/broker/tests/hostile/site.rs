@@ -67,7 +67,6 @@ pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
         listeners: vec![listener(PORT), listener(OTHER_PORT)],
         cluster_id: None,
         log_dir: "/data".into(),
-        objects: None,
         features: broker::FEATURES,
         observer: None,
         more_log_dirs: Vec::new(),

@@ -55,8 +55,8 @@ pub(super) fn conflict(layers: &Layers<'_>, own: &Configs) -> Option<String> {
     }
     let config = TopicConfig::resolve(layers, own);
     let tiering = config.tiering?;
-    if config.compacts() {
-        return Some("A compacted topic cannot be tiered: set cleanup.policy=delete, or leave remote.storage.enable off.".into());
+    if config.compacts() && !tiering.uploads {
+        return Some("Only the bucket of a tiered topic is compacted, so with remote.log.copy.disable=true the disks would fill up: leave it off, or set cleanup.policy=delete.".into());
     }
     let number = |name: &str| match layers.topic_value(own, name) {
         Some(Value::Integer(n)) => n,
@@ -90,6 +90,7 @@ pub struct ObjectsConfig {
     pub snapshot_retention_ms: i64,
     pub sweep_interval_ms: i64,
     pub search_timeout_ms: i64,
+    pub fetch_wait_ms: i64,
     pub upload_bytes_per_second: i64,
     pub download_bytes_per_second: i64,
 }
@@ -105,6 +106,7 @@ impl ObjectsConfig {
             snapshot_retention_ms: layers.integer("ottla.objects.snapshot.retention.ms"),
             sweep_interval_ms: layers.integer("ottla.objects.sweep.interval.ms"),
             search_timeout_ms: layers.integer("remote.list.offsets.request.timeout.ms"),
+            fetch_wait_ms: layers.integer("remote.fetch.max.wait.ms"),
             upload_bytes_per_second: layers.integer("remote.log.manager.copy.max.bytes.per.second"),
             download_bytes_per_second: layers
                 .integer("remote.log.manager.fetch.max.bytes.per.second"),

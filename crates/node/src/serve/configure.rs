@@ -58,7 +58,7 @@ pub fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> Result<C
         let machine = Machine::this();
         let mut config = node_config::broker_config(settings, machine.cores, machine)?;
         zookeeper::check(settings, &config)?;
-        config.objects = bucket::open(settings)?;
+        config.cluster.objects = bucket::open(settings)?.map(Into::into);
         let schemas = security::configure(settings, &mut config)?;
         for listener in &config.listeners {
             if let Some((host, _)) = &listener.advertised

@@ -88,7 +88,6 @@ pub fn broker_config(settings: &Settings, cores: usize, machine: Machine) -> Res
         listeners,
         cluster_id,
         log_dir: log_dir(settings)?,
-        objects: None,
         features: broker::FEATURES,
         observer: None,
         more_log_dirs: log_dirs(settings)?.split_off(1),

@@ -19,6 +19,8 @@ pub struct OttlaHeadRecord {
     pub log_start: i64,
     /// `int64`, in versions 0+.
     pub tiered_end: i64,
+    /// `int64`, in versions 0+.
+    pub compacted_end: i64,
     /// `int32`, in versions 0+.
     pub last_epoch: i32,
     /// `int64`, in versions 0+.
@@ -51,6 +53,7 @@ impl Message for OttlaHeadRecord {
         let version_ = r.i64()?;
         let log_start = r.i64()?;
         let tiered_end = r.i64()?;
+        let compacted_end = r.i64()?;
         let last_epoch = r.i32()?;
         let unprotected_end = r.i64()?;
         let record_bytes = r.i64()?;
@@ -67,6 +70,7 @@ impl Message for OttlaHeadRecord {
             version: version_,
             log_start,
             tiered_end,
+            compacted_end,
             last_epoch,
             unprotected_end,
             record_bytes,
@@ -86,6 +90,7 @@ impl Message for OttlaHeadRecord {
         w.i64(self.version);
         w.i64(self.log_start);
         w.i64(self.tiered_end);
+        w.i64(self.compacted_end);
         w.i32(self.last_epoch);
         w.i64(self.unprotected_end);
         w.i64(self.record_bytes);

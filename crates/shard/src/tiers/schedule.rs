@@ -43,6 +43,7 @@ struct Progress {
     waiting: Option<(Offset, Mono)>,
     due_since: Option<Mono>,
     next_retention: Mono,
+    has_retained: bool,
     failures: u32,
     not_before: Mono,
     /// Why its uploads cannot go on.
@@ -165,7 +166,10 @@ impl Schedule {
             return None;
         }
         // A partition that always has a chunk to upload must not keep its records for ever.
-        let job = if now >= progress.next_retention && backlog.head.has_records() {
+        let may_retain = upload.is_none() || !progress.has_retained;
+        progress.has_retained =
+            may_retain && now >= progress.next_retention && backlog.head.has_records();
+        let job = if progress.has_retained {
             progress.next_retention = now.after_ms(retention_ms);
             Job::Retention
         } else {

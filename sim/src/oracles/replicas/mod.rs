@@ -36,8 +36,6 @@ pub struct Terms {
     /// There were more faults than the promise covers: this node may lead without all committed
     /// records.
     pub may_lose_committed: bool,
-    /// The bucket has the records before this offset, so no replica needs them.
-    pub tiered_end: i64,
 }
 
 /// What an event means for the answers that clients have got, or will get.
@@ -87,6 +85,8 @@ pub struct Register {
     loss: Option<(i32, i64)>,
     /// The batches that were committed before a loss.
     given_up: Vec<(i64, Batch)>,
+    /// The bucket has the records before this offset, so no replica needs them.
+    pub(crate) tiered_end: i64,
 }
 
 impl Register {
@@ -103,6 +103,7 @@ impl Register {
             members: None,
             loss: None,
             given_up: Vec::new(),
+            tiered_end: 0,
         }
     }
 
@@ -601,7 +602,7 @@ impl Register {
         let was_out =
             |node: &BrokerId| before.is_some_and(|before| before.isr.iter().all(|it| it != *node));
         for node in members.isr.iter().filter(was_out) {
-            self.joins(node, members.leader, terms, judge);
+            self.joins(node, members.leader, judge);
             self.copies
                 .entry(node)
                 .and_modify(|copy| copy.is_suspect &= copy.high_watermark < end.max(1));
@@ -609,12 +610,12 @@ impl Register {
     }
 
     /// As a leader, a member of the ISR would delete on all replicas what lies before its log start.
-    fn joins(&self, node: BrokerId, leader: BrokerId, terms: Terms, judge: &mut Judge) {
+    fn joins(&self, node: BrokerId, leader: BrokerId, judge: &mut Judge) {
         let copies = self.copies.get(&node).zip(self.copies.get(&leader));
         let Some((copy, leader)) = copies.filter(|_| self.leader() == Some(leader)) else {
             return;
         };
-        let mut kept = self.committed.range(leader.start.max(terms.tiered_end)..);
+        let mut kept = self.committed.range(leader.start.max(self.tiered_end)..);
         let skipped = kept.find(|(_, batch)| copy.skips(**batch));
         judge.check("X10", skipped.is_none(), || {
             format!(
@@ -648,7 +649,7 @@ impl Register {
             ..Consequences::default()
         };
         let missing = self.committed.iter().find(|(base, batch)| {
-            let is_skipped = copy.skips(**batch) && batch.next > terms.tiered_end;
+            let is_skipped = copy.skips(**batch) && batch.next > self.tiered_end;
             !copy.has(**base, **batch) || (terms.may_lose_committed && is_skipped)
         });
         judge.check(

@@ -16,7 +16,7 @@ keys! {
     hidden "ottla.objects.request.timeout.ms" Long "30000" [Between(1, 3600000)] Low ReadOnly
         "How long a request to the bucket may take. An upload may take four times as long." Implemented;
     hidden "ottla.objects.snapshot.interval.ms" Long "60000" [AtLeast(1)] Low ClusterWide
-        "How often the active controller uploads the metadata, if they have changed." Implemented;
+        "How often the active controller uploads the metadata, if they have changed, and how often each broker uploads the offsets of its groups." Implemented;
     hidden "ottla.objects.snapshot.retention.ms" Long "3600000" [AtLeast(0)] Low ClusterWide
         "How long the bucket keeps older metadata, and with them the objects of deleted records." Implemented;
     hidden "ottla.objects.sweep.interval.ms" Long "600000" [AtLeast(1)] Low ClusterWide
@@ -78,7 +78,7 @@ keys! {
     "remote.log.reader.max.pending.tasks" Int "100" [AtLeast(1)] Medium ReadOnly
         "How many such reads may wait." NoEffect(TIER);
     "remote.fetch.max.wait.ms" Int "500" [AtLeast(1)] Medium ClusterWide
-        "How long a fetch waits for records from elsewhere." NoEffect("A fetch waits for the bucket as it waits for new records.");
+        "How long a fetch waits for records from elsewhere." Implemented;
     "remote.list.offsets.request.timeout.ms" Long "30000" [AtLeast(1)] Medium ClusterWide
         "How long an offset lookup waits for remote storage." Implemented;
     "log.local.retention.bytes" Long "-2" [AtLeast(-2)] Medium ClusterWide

@@ -63,12 +63,16 @@ keys! {
         "Whether the broker saves CPU time by trusting the header of a compressed batch instead of checking its records. This can lose data: if a producer sends a maximum timestamp that is too low, as kafkajs and kafka-go can, retention deletes the records too early and a search by time misses them. A malformed batch stops consumers." Implemented;
     "preallocate" Boolean "false" [Any] Medium ClusterWide
         "Whether a new segment's file is given its full size at once." Implemented;
+    hidden "remote.copy.lag.bytes" Long "-1" [AtLeast(-1)] Medium ClusterWide
+        "How many newer bytes must follow a segment before it is copied away." Refused(COPY_LAG);
+    hidden "remote.copy.lag.ms" Long "0" [AtLeast(-1)] Medium ClusterWide
+        "How old a segment must be before it is copied away." Refused(COPY_LAG);
     "remote.log.copy.disable" Boolean "false" [Any] Medium ClusterWide
         "Whether no further segments of a tiered log are copied away." Implemented;
     "remote.log.delete.on.disable" Boolean "false" [Any] Medium ClusterWide
         "Whether turning tiered storage off deletes what lies elsewhere." Implemented;
     "remote.storage.enable" Boolean "false" [Any] Medium ClusterWide
-        "Whether the topic's old segments go to tiered storage." Partly("Each node needs ottla.objects.url. As in Kafka, the topic cannot be compacted.");
+        "Whether the topic's old segments go to tiered storage." Partly("Each node needs ottla.objects.url. Unlike in Kafka, the topic can be compacted.");
     "retention.bytes" Long "-1" [Any] Medium ClusterWide
         "How large a partition may grow before its oldest segments are deleted; -1 means no limit." Implemented;
     "retention.ms" Long "604800000" [AtLeast(-1)] Medium ClusterWide

@@ -15,4 +15,5 @@ pub(super) const CONTROLLERS: &str = "The quorum uses only the first one.";
 pub(super) const TEST: &str = "It exists for the tests of Apache Kafka.";
 pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";
 pub(super) const TIER: &str = "Ottla has tiered storage built in: see ottla.objects.url.";
+pub(super) const COPY_LAG: &str = "New replicas and a restore start from the bucket, so Ottla delays no upload. ottla.objects.chunk.bytes and ottla.objects.chunk.ms decide when it uploads.";
 pub(super) const KERBEROS: &str = "Ottla has no Kerberos.";

@@ -26,11 +26,14 @@ use records::filter::{Filtered, emptied, retain_records};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
 
+use super::CompactionOrder;
 use super::batch_keys::BatchKeys;
 use super::key_map::{Key, KeyMap};
 use super::outcomes::Outcomes;
+use crate::format::index::TxnEntry;
 
-pub(crate) struct Filter {
+/// It first gets the dirty batches for their keys, and then all batches in order.
+pub struct Filter {
     pub(crate) keys: KeyMap,
     /// The keys of all records before this offset are known.
     pub(crate) mapped: Offset,
@@ -52,16 +55,54 @@ pub(crate) struct Filter {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub enum Decision {
     Keep,
     Replace(Bytes),
     Delete,
 }
 
 impl Filter {
+    /// For a pass whose dirty part is `from..end`.
+    #[must_use]
+    pub fn new(order: &CompactionOrder, from: Offset, end: NextOffset) -> Filter {
+        Filter {
+            keys: KeyMap::new(order.key_bytes_max, order.key_load, order.secret),
+            mapped: from,
+            is_full: false,
+            outcomes: Outcomes::new(&[]),
+            producers: order.producers.clone(),
+            end,
+            epoch: LeaderEpoch(0),
+            has_skipped: false,
+            is_fully_replicated: order.is_fully_replicated,
+            now: TimestampMs(order.now.0),
+            delete_retention_ms: order.config.delete_retention_ms,
+            unpacked_max: order.unpacked_max,
+        }
+    }
+
+    /// The keys of all records before this offset are known.
+    #[must_use]
+    pub fn mapped(&self) -> Offset {
+        self.mapped
+    }
+
+    /// All batches before `end` were given to [`Filter::add_keys`]. Returns whether there is room for more.
+    pub fn finish_keys(&mut self, end: NextOffset) -> bool {
+        if !self.is_full {
+            self.mapped = end.position();
+        }
+        !self.is_full
+    }
+
+    /// Names the aborted transactions among the next batches.
+    pub fn set_aborted(&mut self, aborted: &[TxnEntry]) {
+        self.outcomes.set_aborted(aborted);
+    }
+
     /// Adds the keys of the next batch, for records from the offset `from` on. Aborted records do
     /// not replace others.
-    pub(crate) fn add_keys(&mut self, batch: &Batch, from: Offset) {
+    pub fn add_keys(&mut self, batch: &Batch, from: Offset) {
         let header = batch.header();
         let is_control = header.attributes.is_control() && !mutant!("CMP-11");
         if self.is_full || is_control || self.outcomes.is_aborted(header) {
@@ -85,7 +126,7 @@ impl Filter {
     }
 
     /// Decides about the next batch.
-    pub(crate) fn decide(&mut self, batch: &Batch) -> Decision {
+    pub fn decide(&mut self, batch: &Batch) -> Decision {
         let header = batch.header();
         let starts_epoch =
             std::mem::replace(&mut self.epoch, header.leader_epoch) < header.leader_epoch;

@@ -39,10 +39,11 @@ mod replace;
 mod rewriter;
 
 pub(crate) use cursor::Cursor;
+pub use filter::{Decision, Filter};
 pub use pass::{Pass, Replacement, Stats};
 pub(crate) use replace::Compacted;
 pub use replace::CompactionOrder;
-pub use schedule::{CompactionConfig, Dirt};
+pub use schedule::{CompactionConfig, Dirt, Piece};
 
 /// Limits the speed of a pass, and runs its long computations.
 pub trait Pace: Sync {

@@ -32,6 +32,10 @@ impl Outcomes {
         }
     }
 
+    pub(crate) fn set_aborted(&mut self, aborted: &[TxnEntry]) {
+        self.aborted = Outcomes::new(aborted).aborted;
+    }
+
     /// Whether the batch belongs to an aborted transaction.
     pub(crate) fn is_aborted(&self, header: &BatchHeader) -> bool {
         let at = (header.producer_id, header.base_offset);

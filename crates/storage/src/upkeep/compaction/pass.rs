@@ -13,11 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Disk, File, IoClass};
 use futures_util::future::join;
-use types::{Offset, knob, mutant};
+use types::{NextOffset, Offset, knob, mutant};
 
 use super::cursor::Cursor;
 use super::draft::Limits;
-use super::outcomes::Outcomes;
 use super::output::{Finished, Output};
 use super::rewriter::Rewriter;
 use super::{CompactionError, Pace};
@@ -155,7 +154,7 @@ impl<D: Disk> Pass<D> {
         let mut aborted = aborted.all().await?;
         let filter = &mut self.rewriter().filter;
         aborted.retain(|txn| txn.last_offset < filter.end.0 || !mutant!("CMP-02"));
-        filter.outcomes = Outcomes::new(&aborted);
+        filter.set_aborted(&aborted);
         let from = self.from;
         let dirty = self.sources.iter().copied();
         let dirty: Vec<OldSegment> = dirty.filter(|source| source.row.next > from.0).collect();
@@ -167,11 +166,13 @@ impl<D: Disk> Pass<D> {
                 };
                 while self.work(&mut reading, pace, add_keys).await?.is_some() {}
             }
-            let filter = &mut self.rewriter().filter;
-            if filter.is_full {
+            if !self
+                .rewriter()
+                .filter
+                .finish_keys(NextOffset(source.row.next))
+            {
                 break;
             }
-            filter.mapped = Offset(source.row.next);
         }
         let keys = &self.rewriter().filter.keys;
         (self.stats.keys, self.stats.key_bytes) = (keys.len(), keys.memory());

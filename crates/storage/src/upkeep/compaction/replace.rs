@@ -19,13 +19,11 @@ use std::sync::Arc;
 
 use env::{Disk, Wall};
 use partition::ProducerState;
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
+use types::{NextOffset, Offset, mutant, sometimes};
 
 use super::CompactionError;
 use super::draft::Limits;
 use super::filter::Filter;
-use super::key_map::KeyMap;
-use super::outcomes::Outcomes;
 use super::pass::{OldSegment, Pass, Replacement, Stats};
 use super::rewriter::Rewriter;
 use super::schedule::{CompactionConfig, Dirt};
@@ -157,20 +155,7 @@ impl<D: Disk> Log<D> {
             row: *row,
             is_damaged: self.is_skipped(row),
         });
-        let filter = Filter {
-            keys: KeyMap::new(order.key_bytes_max, order.key_load, order.secret),
-            mapped: dirt.from,
-            is_full: false,
-            outcomes: Outcomes::new(&[]),
-            producers: order.producers.clone(),
-            end: dirt.end,
-            epoch: LeaderEpoch(0),
-            has_skipped: false,
-            is_fully_replicated: order.is_fully_replicated,
-            now: TimestampMs(order.now.0),
-            delete_retention_ms: order.config.delete_retention_ms,
-            unpacked_max: order.unpacked_max,
-        };
+        let filter = Filter::new(&order, dirt.from, dirt.end);
         Some(Pass {
             dir: self.dir.clone(),
             dir_for_reads: self.dir_for_reads.clone(),

@@ -44,11 +44,33 @@ pub struct Dirt {
     pub overdue_ms: i64,
 }
 
+/// A closed segment, or a chunk in the bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct Piece {
+    pub end: NextOffset,
+    pub bytes: u64,
+    /// The time of its first record, in ms. It is not positive if that has none.
+    pub first_ms: i64,
+    /// The time of its newest record, in ms.
+    pub latest_ms: i64,
+}
+
+impl From<&SegmentRow> for Piece {
+    fn from(row: &SegmentRow) -> Piece {
+        Piece {
+            end: NextOffset(row.next),
+            bytes: row.size.into(),
+            first_ms: row.first_timestamp,
+            latest_ms: row.latest(),
+        }
+    }
+}
+
 impl Dirt {
-    /// `rows` are the closed segments. Records before `compacted` are compacted. Records before
-    /// `stable` are committed, and their transactions have ended.
-    pub(crate) fn find<'a>(
-        rows: impl Iterator<Item = &'a SegmentRow>,
+    /// Records before `compacted` are compacted. Records before `stable` are committed, and their
+    /// transactions have ended.
+    pub fn find(
+        pieces: impl Iterator<Item = impl Into<Piece>>,
         compacted: Offset,
         stable: NextOffset,
         now: Wall,
@@ -61,21 +83,21 @@ impl Dirt {
             dirty_bytes: 0,
             overdue_ms: 0,
         };
-        for row in rows {
-            if row.next <= compacted.0 {
-                dirt.clean_bytes += u64::from(row.size);
+        for piece in pieces.map(Into::into) {
+            if !compacted.is_before(piece.end) {
+                dirt.clean_bytes += piece.bytes;
                 continue;
             }
             let is_young =
-                config.lag_ms_min > 0 && row.latest() > now.0.saturating_sub(config.lag_ms_min);
-            let is_stable = row.next <= stable.0 || mutant!("CMP-14");
+                config.lag_ms_min > 0 && piece.latest_ms > now.0.saturating_sub(config.lag_ms_min);
+            let is_stable = piece.end <= stable || mutant!("CMP-14");
             if !is_stable || is_young {
                 break;
             }
-            dirt.end = NextOffset(row.next);
-            dirt.dirty_bytes += u64::from(row.size);
-            if row.first_timestamp > 0 {
-                let age = now.0.saturating_sub(row.first_timestamp);
+            dirt.end = piece.end;
+            dirt.dirty_bytes += piece.bytes;
+            if piece.first_ms > 0 {
+                let age = now.0.saturating_sub(piece.first_ms);
                 let overdue = age.saturating_sub(config.lag_ms_max);
                 dirt.overdue_ms = dirt.overdue_ms.max(overdue);
             }
