@@ -6,6 +6,7 @@
 
 mod objects;
 mod own;
+mod promises;
 mod protocols;
 mod storage;
 
@@ -44,7 +45,14 @@ const fn bug(
 
 /// Every planted bug, sorted by name.
 pub static MUTANTS: LazyLock<Vec<Mutant>> = LazyLock::new(|| {
-    let mut all = [objects::BUGS, own::BUGS, protocols::BUGS, storage::BUGS].concat();
+    let mut all = [
+        objects::BUGS,
+        own::BUGS,
+        promises::BUGS,
+        protocols::BUGS,
+        storage::BUGS,
+    ]
+    .concat();
     all.sort_unstable_by_key(|bug| bug.name);
     all
 });

@@ -104,7 +104,9 @@ impl Controller {
                 .into(),
             );
         }
-        self.fence(draft, sessions, &[broker.id], "it shuts down");
+        if !types::mutant!("CTL-stops-as-leader") {
+            self.fence(draft, sessions, &[broker.id], "it shuts down");
+        }
         sessions.end(broker.id);
     }
 
@@ -115,7 +117,11 @@ impl Controller {
         epoch: i64,
     ) -> Result<&BrokerRegistration, ErrorCode> {
         match self.image.broker(id) {
-            Some(broker) if broker.epoch == epoch => Ok(broker),
+            Some(broker)
+                if broker.epoch == epoch || (epoch >= 0 && types::mutant!("CTL-old-process")) =>
+            {
+                Ok(broker)
+            }
             None if epoch == NO_SESSION => Err(ErrorCode::BROKER_ID_NOT_REGISTERED),
             _ => Err(ErrorCode::STALE_BROKER_EPOCH),
         }

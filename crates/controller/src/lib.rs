@@ -356,7 +356,9 @@ impl StateMachine for Controller {
         self.follow_settings(&mut draft);
         draft.write(&mut out.records);
         for broker in image.brokers().filter(|broker| !broker.fenced) {
-            self.renew_session(&mut soft.sessions, broker.id, now.mono);
+            if !types::mutant!("CTL-no-sessions") {
+                self.renew_session(&mut soft.sessions, broker.id, now.mono);
+            }
         }
         soft.rebalance_at = self.next_rebalance(now.mono);
     }

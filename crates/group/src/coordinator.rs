@@ -96,6 +96,12 @@ impl GroupCoordinator {
         }
     }
 
+    /// The settings and the metadata that the next decision uses.
+    #[must_use]
+    pub fn surroundings(&self) -> (&GroupConfig, &Image) {
+        (&self.config, &self.image)
+    }
+
     /// The groups in the log.
     #[must_use]
     pub fn groups(&self) -> &BTreeMap<Str, StoredGroup> {
@@ -376,7 +382,9 @@ impl StateMachine for GroupCoordinator {
             }
             soft.groups.insert(group_id.clone(), group);
             self.with_classic(soft, now, group_id, out, |group, turn| {
-                group.start_sessions(turn);
+                if !types::mutant!("GRP-no-sessions") {
+                    group.start_sessions(turn);
+                }
                 if group.size() > turn.config.size_max {
                     // The limit was lowered. The rebalance lets members commit before some of them
                     // are refused.

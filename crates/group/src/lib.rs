@@ -45,6 +45,7 @@ mod timers;
 mod retention;
 mod usage;
 
+pub use classic::{ClassicView, GroupState, MemberView};
 pub use config::GroupConfig;
 pub use consumer::{Consumer, TopicFilter};
 pub use coordinator::{GroupCoordinator, Soft};

@@ -296,7 +296,7 @@ impl PartitionRegistration {
         Ok(to)
     }
 
-    /// Checks that the registration is consistent (invariant C4).
+    /// Checks that the registration is consistent. Invariant C4 adds the rules that depend on brokers and settings.
     ///
     /// # Errors
     /// The violated rule.

@@ -129,7 +129,7 @@ impl InSync {
 
     /// The offset before which all replicas in the ISR have deleted the log.
     pub(crate) fn low_watermark(&self, me: BrokerId, own_start: Offset) -> Option<Offset> {
-        let mut all = self.electable(me);
+        let mut all = self.electable(me).filter(|_| !mutant!("REP-early-deleted"));
         all.try_fold(own_start, |low, it| Some(low.min(it?.log_start)))
     }
 

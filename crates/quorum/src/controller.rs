@@ -4,7 +4,7 @@ use controller::{Controller, Response};
 use env::Env;
 use raft::Input;
 use rand_core::Rng;
-use state_machine::{Host, Proposal, Refused, Standing, Unavailable};
+use state_machine::{Host, Proposal, Refused, Standing, Step, Unavailable};
 use types::{BrokerId, ErrorCode, LogPosition, NextOffset, Offset};
 
 use super::handle::Reply;
@@ -80,6 +80,12 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         } = self.standing();
         let is_appended = leads && position.log_end > proposal.at.log_end;
         is_appended.then_some(position.log_end).ok_or(Refused)
+    }
+
+    fn observe(&self, step: Step<'_, Controller>) {
+        if let Some(observer) = self.observer.as_ref().filter(|_| E::SIM) {
+            observer.controller_stepped(step);
+        }
     }
 
     fn answer(&mut self, waiter: Self::Waiter, answer: Result<Response, Unavailable>) {

@@ -54,4 +54,5 @@ pub trait QuorumObserver: Debug + Send + Sync {
         input: &raft::Input,
         effects: &[raft::Effect],
     );
+    fn controller_stepped(&self, step: state_machine::Step<'_, controller::Controller>);
 }

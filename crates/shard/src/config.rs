@@ -3,7 +3,10 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use group::GroupCoordinator;
 use partition::{Effect, Input, Replica};
+use state_machine::Step;
+use txn::TransactionCoordinator;
 
 use crate::{Cleaner, Errands, FirstBatches, Replication, Tiers};
 
@@ -39,4 +42,6 @@ pub struct ShardConfig {
 pub trait ReplicaObserver: Debug + Send + Sync {
     fn replica_opened(&self, replica: &Replica);
     fn replica_stepped(&self, replica: &Replica, input: &Input, effects: &[Effect]);
+    fn groups_stepped(&self, replica: &Replica, step: Step<'_, GroupCoordinator>);
+    fn transactions_stepped(&self, replica: &Replica, step: Step<'_, TransactionCoordinator>);
 }

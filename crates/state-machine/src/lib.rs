@@ -13,6 +13,7 @@ mod ask;
 mod batch;
 mod grace;
 mod runtime;
+mod step;
 
 use bytes::Bytes;
 use types::{Mono, Now, ProducerEpoch, ProducerId};
@@ -20,6 +21,7 @@ use types::{Mono, Now, ProducerEpoch, ProducerId};
 pub use ask::{Ask, Kind, ReplyTo, With};
 pub use batch::{Unreadable, batch_of, for_each_record};
 pub use runtime::{Host, Proposal, REST_MS, Refused, Runtime, Standing, Unavailable};
+pub use step::Step;
 
 /// Identifies a request that waits for its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

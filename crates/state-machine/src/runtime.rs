@@ -30,7 +30,7 @@ use types::{
 
 use crate::batch::{Entry, batch_of, for_each_entry};
 use crate::grace::Grace;
-use crate::{Decision, StateMachine, Ticket};
+use crate::{Decision, StateMachine, Step, Ticket};
 
 /// How long to wait before a core is loaded again.
 pub const REST_MS: i64 = 500;
@@ -100,6 +100,8 @@ pub trait Host<M: StateMachine> {
 
     /// Starts one of [`Decision::orders`]. Orders of a core that was dropped never arrive.
     fn carry_out(&mut self, _order: M::Response) {}
+
+    fn observe(&self, _step: Step<'_, M>) {}
 }
 
 enum Phase<M: StateMachine> {
@@ -244,6 +246,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 self.waiting.insert(ticket, waiter);
                 let mut decision = Decision::default();
                 let (core, soft) = &mut **active;
+                host.observe(Step::Asked(ticket, &request));
                 core.handle(soft, now, ticket, request, &mut decision);
                 return self.write(now, decision, host);
             }
@@ -349,6 +352,14 @@ impl<M: StateMachine, W> Runtime<M, W> {
             for (ticket, response) in decision.replies.drain(..) {
                 (self.parked).push_front((NextOffset(0), now.mono, ticket, response));
             }
+        }
+        if let Phase::Active(active) = &self.phase {
+            host.observe(Step::Decided {
+                core: &active.0,
+                soft: &active.1,
+                now,
+                decision: &decision,
+            });
         }
         for (ticket, response) in decision.replies {
             self.parked.push_back((end, now.mono, ticket, response));
@@ -461,6 +472,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     fn activate(&mut self, now: Now, core: M, host: &mut impl Host<M, Waiter = W>) {
         (self.failures, self.grace) = (0, Grace::new(now.mono));
         let (mut soft, mut decision) = (M::Soft::default(), Decision::default());
+        host.observe(Step::Loaded(&core));
         core.activate(&mut soft, now, &mut decision);
         self.phase = Phase::Active(Box::new((core, soft)));
         self.write(now, decision, host);

@@ -55,6 +55,11 @@ impl TransactionCoordinator {
     }
 
     #[must_use]
+    pub fn config(&self) -> &TransactionConfig {
+        &self.config
+    }
+
+    #[must_use]
     pub fn transactions(&self) -> &BTreeMap<Str, Transaction> {
         &self.transactions
     }
@@ -99,6 +104,9 @@ impl TransactionCoordinator {
 
 /// When a new coordinator aborts an open transaction.
 fn inherited_deadline(txn: &Transaction, now: Now) -> Mono {
+    if mutant!("TXN-early-timeout") {
+        return now.mono;
+    }
     // The clock of the last leader may have been ahead.
     let used_ms = now.wall.0.saturating_sub(txn.started.0).max(0);
     let timeout_ms = i64::from(txn.timeout_ms);

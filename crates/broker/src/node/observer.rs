@@ -1,13 +1,17 @@
-//! Shows each step of a replica to the simulator, which compares it with a specification.
+//! Shows each step of a replica, a coordinator and the controller to the simulator, which compares it with a specification.
 //!
 //! The calls of a step depend on [`env::Env::SIM`], so production pays nothing for them.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use controller::Controller;
+use group::GroupCoordinator;
 use quorum::QuorumObserver;
 use raft::{QuorumConfig, QuorumReplica, ReplicaKey};
 use shard::ReplicaObserver;
+use state_machine::Step;
+use txn::TransactionCoordinator;
 
 /// It is called before the effects of the step are carried out.
 pub trait StepObserver: Debug + Send + Sync {
@@ -26,6 +30,9 @@ pub trait StepObserver: Debug + Send + Sync {
         input: &raft::Input,
         effects: &[raft::Effect],
     );
+    fn groups_stepped(&self, _: &partition::Replica, _: Step<'_, GroupCoordinator>) {}
+    fn transactions_stepped(&self, _: &partition::Replica, _: Step<'_, TransactionCoordinator>) {}
+    fn controller_stepped(&self, _: Step<'_, Controller>) {}
 }
 
 /// Lets the shards and the quorum each see their part of a [`StepObserver`].
@@ -45,6 +52,18 @@ impl ReplicaObserver for Observer {
     ) {
         self.0.replica_stepped(replica, input, effects);
     }
+
+    fn groups_stepped(&self, replica: &partition::Replica, step: Step<'_, GroupCoordinator>) {
+        self.0.groups_stepped(replica, step);
+    }
+
+    fn transactions_stepped(
+        &self,
+        replica: &partition::Replica,
+        step: Step<'_, TransactionCoordinator>,
+    ) {
+        self.0.transactions_stepped(replica, step);
+    }
 }
 
 impl QuorumObserver for Observer {
@@ -60,5 +79,9 @@ impl QuorumObserver for Observer {
         effects: &[raft::Effect],
     ) {
         self.0.quorum_stepped(me, replica, input, effects);
+    }
+
+    fn controller_stepped(&self, step: Step<'_, Controller>) {
+        self.0.controller_stepped(step);
     }
 }

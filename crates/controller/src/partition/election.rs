@@ -19,7 +19,9 @@ impl Change<'_> {
             return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE);
         }
         sometimes!(Common: "the preferred replica is elected");
-        self.after.leader = preferred;
+        if !types::mutant!("CTL-idle-election") {
+            self.after.leader = preferred;
+        }
         Ok(())
     }
 

@@ -62,7 +62,8 @@ impl Change<'_> {
         // A replica in sync must not make way for one that lags.
         let old = (after.isr.iter()).filter(|id| !after.adding_replicas.contains(id));
         let needed = (old.count().min(target.len())).max(self.rules.min_isr(target.len()));
-        if new.all(|id| is_in_sync(&id)) && in_sync >= needed {
+        let is_hasty = in_sync > 0 && mutant!("CTL-early-reassignment");
+        if (new.all(|id| is_in_sync(&id)) && in_sync >= needed) || is_hasty {
             sometimes!(Common: "a reassignment is complete");
             sometimes!(Common: "a reassignment removes the leader"
                 if !target.contains(&after.leader));

@@ -40,10 +40,12 @@ mod member;
 mod rebalance;
 mod session;
 mod sync;
+mod view;
 
 pub(crate) use group::ClassicGroup;
 pub(crate) use join::{Join, new_member_id};
 pub(crate) use member::{ClassicMember, member_protocols};
+pub use view::{ClassicView, MemberView};
 
 use types::Now;
 
@@ -53,7 +55,7 @@ use crate::timers::Timers;
 
 /// A state of the classic protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupState {
+pub enum GroupState {
     /// No members. The group can have offsets, and member ids that have not joined yet.
     Empty,
     /// JoinGroup requests wait until every member has sent one.
@@ -65,7 +67,7 @@ pub(crate) enum GroupState {
 }
 
 impl GroupState {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             GroupState::Empty => "Empty",
             GroupState::PreparingRebalance => "PreparingRebalance",

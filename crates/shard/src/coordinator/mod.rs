@@ -14,7 +14,7 @@ use flow::wait::rare_pause;
 use group::GroupCoordinator;
 use partition::{Fence, Replica};
 use share::coordinator::ShareCoordinator;
-use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Unavailable};
+use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Step, Unavailable};
 use storage::error::ReadError;
 use tokio::sync::oneshot;
 use txn::TransactionCoordinator;
@@ -26,7 +26,7 @@ use crate::errands::Errand;
 use crate::partition::recovery::Tally;
 use crate::task::timers::{Alarm, Timer};
 use crate::task::work::{Job, Work};
-use crate::{MarkerOrder, Writer};
+use crate::{MarkerOrder, ReplicaObserver, Writer};
 
 /// How much to read at once during a replay. The shard does nothing else while it replays them.
 const REPLAY_BYTES: usize = 128 * 1024;
@@ -51,6 +51,9 @@ pub(crate) trait Coordinates:
 
     /// See [`Host::carry_out`].
     fn carry_out<E: Env>(_order: Self::Response, _: &mut Partition<E>, _: &mut Work<E>) {}
+
+    /// See [`Host::observe`].
+    fn show(_step: Step<'_, Self>, _: &Replica, _: &dyn ReplicaObserver) {}
 }
 
 impl Coordinates for GroupCoordinator {
@@ -71,6 +74,10 @@ impl Coordinates for GroupCoordinator {
         self.groups().len()
     }
 
+    fn show(step: Step<'_, Self>, replica: &Replica, observer: &dyn ReplicaObserver) {
+        observer.groups_stepped(replica, step);
+    }
+
     fn carry_out<E: Env>(order: group::Response, partition: &mut Partition<E>, work: &mut Work<E>) {
         if let group::Response::StateWork(order) = order {
             (work.config.errands).add(Errand::ShareState(partition.id, order));
@@ -87,6 +94,10 @@ impl Coordinates for TransactionCoordinator {
             settings.first_epoch.0 = txn::LAST_EPOCH.0 - 2;
         }
         TransactionCoordinator::new(settings, config.errands.next_load())
+    }
+
+    fn show(step: Step<'_, Self>, replica: &Replica, observer: &dyn ReplicaObserver) {
+        observer.transactions_stepped(replica, step);
     }
 
     fn carry_out<E: Env>(order: txn::Response, partition: &mut Partition<E>, work: &mut Work<E>) {
@@ -244,7 +255,12 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
             Event::Marker {
                 producer_id,
                 committed,
-            } => runtime.marker_appended(producer_id, committed),
+            } => {
+                runtime.marker_appended(producer_id, committed);
+                if let Some(core) = runtime.core() {
+                    host.observe(Step::Marked(core, producer_id));
+                }
+            }
             Event::Timer => {
                 self.alarm.rang(now.mono);
                 runtime.tick(now, &mut host);
@@ -366,6 +382,12 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
 
     fn carry_out(&mut self, order: M::Response) {
         M::carry_out(order, self.partition, self.work);
+    }
+
+    fn observe(&self, step: Step<'_, M>) {
+        if let Some(observer) = self.work.config.observer.as_deref().filter(|_| E::SIM) {
+            M::show(step, &self.partition.replica, observer);
+        }
     }
 
     fn answer(&mut self, waiter: Reply<M>, answer: Result<M::Response, Unavailable>) {

@@ -195,7 +195,7 @@ impl<E: Env> Partition<E> {
 
     /// Applies new settings of the topic.
     pub fn configure(&mut self, work: &mut Work<E>, config: Arc<TopicConfig>) {
-        if Arc::ptr_eq(&self.config, &config) {
+        if Arc::ptr_eq(&self.config, &config) || types::mutant!("REP-old-settings") {
             return;
         }
         self.driver

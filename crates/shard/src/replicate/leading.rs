@@ -36,7 +36,13 @@ impl<E: Env> Partition<E> {
         }
         // After a pause of this process, all followers seem silent for a moment.
         let stuck_twice = std::mem::replace(&mut past.stuck, stuck).min(stuck);
-        let required = past.ends[2].and(past.ends[2].max(stuck_twice));
+        let required = if types::mutant!("REP-early-shrink") {
+            past.ends[0]
+        } else if types::mutant!("REP-ignores-lag") {
+            past.ends[2].and(stuck_twice)
+        } else {
+            past.ends[2].and(past.ends[2].max(stuck_twice))
+        };
         self.step(work, Input::CheckFollowers { required }, None);
     }
 

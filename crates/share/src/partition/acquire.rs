@@ -126,7 +126,9 @@ impl SharePartition {
                     run.state = State::Acquired(Lock {
                         member: demand.member.clone(),
                         since: now.mono,
-                        until: now.mono.after_ms(self.settings.lock_ms),
+                        until: now
+                            .mono
+                            .after_ms(self.settings.lock_ms << u8::from(mutant!("SHR-long-lock"))),
                     });
                 });
                 let starts_batch = delivery.offsets.start == batch.offsets.start;

@@ -69,7 +69,11 @@ impl<D: Disk> Log<D> {
                 break;
             }
             if !is_before_start(segment, self.start.wanted()) {
-                let too_many = cap.is_some_and(|cap| size - u64::from(row.size) >= cap);
+                let left = match mutant!("CMP-below-retention") {
+                    true => size,
+                    false => size - u64::from(row.size),
+                };
+                let too_many = cap.is_some_and(|cap| left >= cap) && !mutant!("CMP-ignores-size");
                 let is_committed = row.next <= high_watermark.0 || mutant!("CMP-16");
                 sometimes!(Common: "retention stops at the high watermark" if !is_committed);
                 if !is_committed || !(too_old(row.latest()) || too_many) {

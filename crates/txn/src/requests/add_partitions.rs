@@ -46,6 +46,9 @@ impl AddPartitions {
             txn.is_bumped = false;
             txn.started = draft.with.now.wall.into();
             draft.set_timer(Timer::Timeout, txn.timeout_ms.into());
+        } else if mutant!("TXN-renewed-timeout") {
+            draft.with.soft.timers.cancel(Timer::Timeout, &draft.id);
+            draft.set_timer(Timer::Timeout, txn.timeout_ms.into());
         }
         draft.write(txn);
         Ok(())
