@@ -65,6 +65,8 @@ impl QuorumReplica {
         } else {
             next
         };
+        sometimes!(Rare: "a voter stands for election before its addition is durable"
+            if !self.voters.as_of(self.durable_end).contains(self.config.me));
         self.enter_epoch(LeaderEpoch(next), Some(self.config.me), out);
         self.role = Role::Candidate(Ballot::default());
         if !self.voters.latest().is_only(self.config.me) {

@@ -89,4 +89,6 @@ pub struct Leadership {
     pub heard: BTreeSet<ReplicaKey>,
     /// A change of the voters that is not committed yet: the token of the request, and its offset.
     pub changing: Option<(u64, NextOffset)>,
+    /// Whether it has removed a voter in its epoch.
+    pub(crate) has_removed: bool,
 }

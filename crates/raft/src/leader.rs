@@ -42,6 +42,7 @@ impl QuorumReplica {
             is_confirmed: false,
             heard: BTreeSet::new(),
             changing: None,
+            has_removed: false,
         });
         self.epochs.assign(epoch, epoch_start.position());
         self.record_founders(out);
@@ -176,6 +177,7 @@ impl QuorumReplica {
         }
         sometimes!(Common: "a voter is added" if matches!(change, VoterChange::Add(..)));
         sometimes!(Uncommon: "a quorum leader removes itself" if !voters.contains(self.config.me));
+        leadership.has_removed |= matches!(change, VoterChange::Remove(_));
         leadership.changing = Some((token, self.log_end.position().next()));
         self.append_voters(voters, out);
         self.request_sync(out);
@@ -210,9 +212,11 @@ impl QuorumReplica {
             self.meet_founder(now, replica, epoch, out);
         }
         // A candidate can become an observer before any voter has heard of its epoch. It can never
-        // follow a leader of an earlier epoch, and it sends only fetches. A single voter keeps its
-        // epoch: the fetch is more likely from another quorum with the same cluster id.
-        let is_alone = self.voters.latest().is_only(self.config.me);
+        // follow a leader of an earlier epoch, and it sends only fetches. A voter that was alone
+        // for its whole epoch keeps it: the fetch is from another quorum with the same cluster id.
+        let has_shrunk = matches!(&self.role, Role::Leader(it) if it.has_removed)
+            && !mutant!("CON-shrunk-to-one");
+        let is_alone = self.voters.latest().is_only(self.config.me) && !has_shrunk;
         let is_unheard_epoch = last_epoch <= self.epoch() && self.epoch() < epoch;
         if self.is_leader() && !is_alone && is_unheard_epoch && !mutant!("OWN-f83c0") {
             sometimes!(Rare: "a quorum leader learns of a later epoch from a fetch");

@@ -52,6 +52,11 @@ fn every_planted_bug_is_caught() {
             missed.push(name);
         }
     }
+    let name = "CON-shrunk-to-one";
+    types::mutants::activate_in_thread(Some(name));
+    let passes = catch_unwind(crate::quorum::a_removed_candidate_follows_the_last_voter).is_ok();
+    types::mutants::activate_in_thread(None);
+    missed.extend(passes.then_some(name));
     let _ = std::panic::take_hook();
     // These break no promise of safety, but change a transcript.
     for (name, story) in [

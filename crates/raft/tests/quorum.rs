@@ -28,3 +28,16 @@ fn what_is_committed_stays_and_records_are_committed_again() {
         );
     }
 }
+
+#[test]
+pub fn a_removed_candidate_follows_the_last_voter() {
+    let faults = Faults {
+        replicas: 3,
+        faults_ms: 0,
+        voters_change: false,
+        fast_elections: false,
+    };
+    for seed in 0..5 {
+        World::new(seed, faults).shrink_behind_a_candidate();
+    }
+}

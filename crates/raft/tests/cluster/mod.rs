@@ -162,9 +162,75 @@ impl World {
 
     /// Runs until the faults end, then checks that new records are committed everywhere.
     pub fn run(&mut self) {
-        while self.now < self.faults.faults_ms {
+        self.run_for(self.faults.faults_ms);
+        self.recover();
+    }
+
+    /// A new voter stands for election unheard, and a power loss takes the record that made it a voter.
+    /// Then the leader removes both other voters. Needs three replicas, and ends like [`World::run`].
+    pub fn shrink_behind_a_candidate(&mut self) {
+        self.faults_active = false;
+        self.run_for(5_000);
+        let leads = |it: &Node| it.replica.as_ref().unwrap().is_leader();
+        let leader = self.nodes.iter().position(leads).unwrap();
+        let (candidate, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let [leader_key, candidate_key, other_key] =
+            [leader, candidate, other].map(|it| self.nodes[it].key);
+        let change = |world: &mut World, change| {
+            world.step(leader, Input::ChangeVoters { token: 0, change }, &[]);
+        };
+        change(self, VoterChange::Remove(candidate_key));
+        let removed = self.nodes[leader].log.len() as i64;
+        // After a restart, only a snapshot tells the candidate that its removal was committed.
+        while self.nodes[candidate].snapshot.end.0 < removed {
             self.next();
         }
+        // Without new records, the candidate's log stays as long as the others.
+        self.events.retain(|_, it| !matches!(it, Event::Propose));
+        self.run_for(500);
+        change(self, VoterChange::Add(candidate_key, Vec::new()));
+        let epoch = self.nodes[leader].election.leader_epoch;
+        while !self.nodes[candidate].replica.as_ref().unwrap().is_voter() {
+            self.next_without_syncs(candidate);
+        }
+        self.cut.insert((candidate, leader));
+        self.step(candidate, Input::TimerFired(Timer::Election), &[]);
+        while self.nodes[candidate].election.leader_epoch == epoch {
+            // The other voter suspects the leader for a moment, so it grants the pre-vote.
+            let leader = leader_key.id;
+            self.step(other, Input::LeaderGone { leader }, &[]);
+            self.nodes[other].timers.remove(&Timer::Election);
+            self.next_without_syncs(candidate);
+        }
+        (self.events).retain(|_, it| !matches!(it, Event::Request(from, ..) if *from == candidate));
+        let this = &mut self.nodes[candidate];
+        this.log.truncate(this.durable);
+        self.stop(candidate);
+        self.at(1, Event::Propose);
+        for voter in [candidate_key, other_key] {
+            self.run_for(500);
+            change(self, VoterChange::Remove(voter));
+        }
+        self.run_for(500);
+        let replica = self.nodes[leader].replica.as_ref().unwrap();
+        assert!(replica.voters().latest().iter().eq([leader_key]) && replica.epoch() == epoch);
+        self.recover();
+    }
+
+    fn run_for(&mut self, ms: i64) {
+        let end = self.now + ms;
+        while self.now < end {
+            self.next();
+        }
+    }
+
+    fn next_without_syncs(&mut self, node: usize) {
+        (self.events).retain(|_, it| !matches!(it, Event::Synced(at, ..) if *at == node));
+        self.next();
+    }
+
+    /// Ends the faults, and checks that new records are committed everywhere.
+    fn recover(&mut self) {
         self.faults_active = false;
         self.cut.clear();
         for node in 0..self.nodes.len() {
@@ -173,10 +239,7 @@ impl World {
             }
         }
         let before = self.register.len();
-        let patience = self.now + 20_000;
-        while self.now < patience {
-            self.next();
-        }
+        self.run_for(20_000);
         let committed = self.register.len();
         assert!(
             committed > before + 100,
