@@ -30,6 +30,7 @@ pub(super) enum Kind {
     Consumer,
     /// All static members have the same instance id.
     StaticClassic,
+    StaticCooperative,
     StaticConsumer,
 }
 
@@ -86,7 +87,9 @@ impl Member {
     pub fn request(&mut self, index: usize) -> Request {
         if self.phase == Phase::Joining {
             match self.kind {
-                Kind::Cooperative => self.owned.clone_from(&self.assigned),
+                Kind::Cooperative | Kind::StaticCooperative => {
+                    self.owned.clone_from(&self.assigned)
+                }
                 _ => self.give_up(),
             }
         }
@@ -130,7 +133,7 @@ impl Member {
             }
             Phase::Syncing(members) => {
                 let assignments = match self.kind {
-                    Kind::Cooperative => assign_cooperatively(members),
+                    Kind::Cooperative | Kind::StaticCooperative => assign_cooperatively(members),
                     _ => assign(members),
                 };
                 let request = SyncGroupRequest {
@@ -165,7 +168,9 @@ impl Member {
         match self.kind {
             Kind::Consumer => self.heartbeat(-1),
             Kind::StaticConsumer => self.heartbeat(-2),
-            Kind::Classic | Kind::Cooperative | Kind::StaticClassic => self.removal(),
+            Kind::Classic | Kind::Cooperative | Kind::StaticClassic | Kind::StaticCooperative => {
+                self.removal()
+            }
         }
     }
 
@@ -238,7 +243,7 @@ impl Member {
         self.owned = (0..PARTITIONS)
             .filter(|it| self.owned.contains(it) || self.assigned.contains(it))
             .collect();
-        if self.kind == Kind::Cooperative {
+        if matches!(self.kind, Kind::Cooperative | Kind::StaticCooperative) {
             self.reported = (self.assigned.clone(), self.epoch);
         }
     }
@@ -266,8 +271,11 @@ impl Member {
     }
 
     fn instance_id(&self) -> Option<Str> {
-        matches!(self.kind, Kind::StaticClassic | Kind::StaticConsumer)
-            .then(|| Str::from_static("i"))
+        matches!(
+            self.kind,
+            Kind::StaticClassic | Kind::StaticCooperative | Kind::StaticConsumer
+        )
+        .then(|| Str::from_static("i"))
     }
 
     fn heartbeat(&self, member_epoch: i32) -> Request {
@@ -299,7 +307,7 @@ impl Kind {
     fn is_classic(self) -> bool {
         matches!(
             self,
-            Kind::Classic | Kind::Cooperative | Kind::StaticClassic
+            Kind::Classic | Kind::Cooperative | Kind::StaticClassic | Kind::StaticCooperative
         )
     }
 }

@@ -16,7 +16,7 @@ use super::classic_members::{by_id, convert, protocols};
 use crate::classic::ClassicGroup;
 use crate::coordinator::GroupCoordinator;
 use crate::incremental::{
-    Change, Current, Draft, MemberState, Protocol, Rebalance, Refusal, Units, refuse,
+    Change, Current, Draft, JOIN_EPOCH, MemberState, Protocol, Rebalance, Refusal, Units, refuse,
 };
 use crate::record::{GroupMetadata, MemberMetadata, Record};
 use crate::subscription::{CONSUMER, embedded};
@@ -89,9 +89,14 @@ impl Draft<'_, Consumer> {
                 id.clone(),
                 Some(Arc::new(assigned.keys().copied().collect())),
             ));
+            // An absent member can have the same generation from an earlier coordinator, and with it
+            // other partitions. So it must join before it can commit.
+            let is_absent = old.is_absent && !mutant!("GRP-absent-upgrade");
+            sometimes!(Rare: "a group is upgraded while a static member is absent" if is_absent);
+            let member_epoch = if is_absent { JOIN_EPOCH } else { epoch };
             let current = Current {
-                epoch,
-                previous_epoch: epoch,
+                epoch: member_epoch,
+                previous_epoch: member_epoch,
                 assigned,
                 ..Current::default()
             };
