@@ -196,6 +196,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "a checkpoint is written before its batches are durable"),
     bug("STO-checkpoint/b", "storage", &["L6", "V1"], "storage",
         "recovery trusts the block of a checkpoint, which later writes can damage"),
+    bug("STO-deleted-producers", "storage", &["P1", "P3", "P7"], "storage",
+        "a truncation or a repair that goes back before all snapshots forgets the producers of deleted segments"),
     bug("STO-indexes/c", "storage", &["V1"], "storage",
         "a crash tears the tags of a compacted segment, and recovery leaves them"),
     bug("STO-indexes/d", "storage", &["L6"], "storage",

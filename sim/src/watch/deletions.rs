@@ -7,7 +7,8 @@
 use std::path::Path;
 
 use storage::names::{self, parse_segment_file};
-use storage::state::StateFile;
+use storage::producer_snapshot;
+use storage::state::{StateFile, Truncation};
 use world::{NodeId, World};
 
 use crate::history::History;
@@ -40,6 +41,33 @@ pub(super) fn judge_state(world: &World, history: &History, node: NodeId, path: 
     history.judge("P7", files.iter().any(covers), || {
         let (path, base) = (path.display(), last.base);
         format!("{path} drops segment {base}, and no durable snapshot has its producers")
+    });
+}
+
+/// If `path` is the `log-state` of a truncation, recovery must still learn of the deleted batches that the
+/// snapshots remember. It can use only a snapshot from before the new last segment.
+pub(super) fn judge_truncation(world: &World, history: &History, node: NodeId, path: &Path) {
+    let state = (path.ends_with(names::STATE))
+        .then(|| StateFile::decode(&world.visible_bytes(node, path)?).ok());
+    let Some(state) = (state.flatten()).filter(|it| it.truncation == Some(Truncation::End)) else {
+        return;
+    };
+    let last = state.recovery.segment;
+    let first = state.segments.first().map_or(last, |row| row.base);
+    let (mut remembers, mut is_usable) = (false, false);
+    for name in world.list(node, &path.with_file_name("")) {
+        if let Some((at, names::SNAPSHOT)) = parse_segment_file(&name)
+            && at >= first
+            && let Some(bytes) = world.bytes_of_durable_name(node, &path.with_file_name(&name))
+        {
+            let mut rows = producer_snapshot::decode(&bytes).into_iter().flatten();
+            remembers |= rows.any(|row| (0..first).contains(&row.last_offset.0));
+            is_usable |= at <= last;
+        }
+    }
+    history.judge("P7", is_usable || !remembers, || {
+        let path = path.display();
+        format!("{path} cuts the log back before all snapshots with producers before {first}")
     });
 }
 

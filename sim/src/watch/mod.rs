@@ -242,6 +242,11 @@ impl Watcher {
         deletions::judge_state(world, &self.site.history, node, path);
         if self.has_sound_files(node) {
             (self.recovery).renamed(world, &self.site.history, node, path);
+            // A snapshot that cannot be read counts as damaged.
+            let id = self.site.servers[node.index()].id;
+            if self.site.history.lock().has_good_disk(id) {
+                deletions::judge_truncation(world, &self.site.history, node, path);
+            }
         } else if self.roles.len() == 1 {
             recovery::judge_stray(world, &self.site.history, node, path);
         }

@@ -10,7 +10,6 @@ use types::{Mono, NextOffset, Offset, mutant, sometimes};
 
 use crate::error::StorageError;
 use crate::format::names::{self, segment_file};
-use crate::format::producer_snapshot;
 use crate::format::state::{FaultyRange, SegmentRow};
 use crate::log::Log;
 use crate::recovery::open::{Listing, Recovered, list};
@@ -141,13 +140,7 @@ impl<D: Disk> Log<D> {
         for at in listing.snapshots.iter().rev().copied().map(NextOffset) {
             let name = segment_file(at.0, names::SNAPSHOT);
             if found.is_none() && (at <= end || mutant!("STO-14")) {
-                let bytes = match self.dir.read(&name).await {
-                    Err(error) if error.is_starved() || mutant!("STO-31/b") => return Err(error),
-                    read => read.ok().flatten().unwrap_or_default(),
-                };
-                let restored =
-                    (self.dir).compute(bytes.len(), move || producer_snapshot::restore(&bytes));
-                found = restored.await.map(|producers| (producers, at));
+                found = (self.read_snapshot(at).await?).map(|producers| (producers, at));
             }
             if found.is_some() {
                 kept.push(at);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::{Disk, Wall};
+use types::NextOffset;
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dirs::dir::LogDir;
@@ -115,6 +116,13 @@ pub async fn repair<D: Disk>(
         ));
         let (mut log, mut recovered) = Log::open_with(dir, config.clone(), trust, now).await?;
         log.check_indexes(&mut recovered.alarms).await?;
+        if options.reread && trust == Trust::Proof {
+            // The second open replays the log from its first segment.
+            log.flush().await?;
+            let first = log.segments.rows().next().map(|row| row.base);
+            let first = NextOffset(first.unwrap_or(log.segments.active().base()));
+            log.save_deleted_producers(first, first).await?;
+        }
         log.close(&recovered.state).await?;
         Ok(recovered)
     };

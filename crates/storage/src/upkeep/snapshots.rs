@@ -7,11 +7,19 @@
 //! A snapshot is written after its segment is closed. Until it is durable, recovery needs the batches
 //! of that segment, even if all its records are deleted. So code that closes a segment must ask for
 //! a snapshot after it.
+//!
+//! A truncation or a repair can go back before both snapshots. It first saves what they know of deleted
+//! segments, because no replay brings that back.
 
 use std::path::PathBuf;
 
-use partition::ProducerState;
-use types::{NextOffset, Offset, mutant};
+use env::Disk;
+use partition::{DELETED_BATCHES_MAX, ProducerState};
+use types::{NextOffset, Offset, mutant, sometimes};
+
+use crate::error::StorageError;
+use crate::format::{names, producer_snapshot};
+use crate::log::Log;
 
 /// The number of snapshots to keep from before the active segment.
 const KEPT: usize = 2;
@@ -82,6 +90,53 @@ impl Snapshots {
     /// The log was rolled back to `end`. Removes later snapshots.
     pub(crate) fn roll_back(&mut self, end: NextOffset) {
         self.waiting.retain(|(at, _, _)| *at <= end);
+    }
+}
+
+impl<D: Disk> Log<D> {
+    /// Prepares a recovery whose first segment starts at `first`, and that can use no snapshot after
+    /// `usable`. If there is none between them, this writes one with the remembered batches of the
+    /// deleted segments. No snapshot may be waiting.
+    pub(crate) async fn save_deleted_producers(
+        &self,
+        first: NextOffset,
+        usable: NextOffset,
+    ) -> Result<(), StorageError> {
+        if first == NextOffset(0) || mutant!("STO-deleted-producers") {
+            return Ok(());
+        }
+        // The oldest snapshot remembers the most of them.
+        for at in self.snapshots.kept.iter().filter(|at| **at >= first) {
+            if *at <= usable {
+                break;
+            }
+            let Some(producers) = self.read_snapshot(*at).await? else {
+                continue;
+            };
+            let rows = producers.rows_before(first.position(), DELETED_BATCHES_MAX);
+            if !rows.is_empty() {
+                sometimes!(Rare: "a log goes back before its snapshots, and has deleted batches");
+                let name = names::segment_file(first.0, names::SNAPSHOT);
+                let snapshot = producer_snapshot::encode(rows.iter().copied());
+                self.dir.replace_durably(&name, snapshot).await?;
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the snapshot is damaged.
+    pub(crate) async fn read_snapshot(
+        &self,
+        at: NextOffset,
+    ) -> Result<Option<ProducerState>, StorageError> {
+        let name = names::segment_file(at.0, names::SNAPSHOT);
+        let bytes = match self.dir.read(&name).await {
+            Err(error) if error.is_starved() || mutant!("STO-31/b") => return Err(error),
+            read => read.ok().flatten().unwrap_or_default(),
+        };
+        let restored = (self.dir).compute(bytes.len(), move || producer_snapshot::restore(&bytes));
+        Ok(restored.await)
     }
 }
 

@@ -3,7 +3,8 @@
 //! Recovery reports missing durable records as damage. So a truncation changes `log-state` before
 //! it changes a segment:
 //!
-//! 1. Write and sync all appends, and find the new end in its segment.
+//! 1. Write and sync all appends, and find the new end in its segment. Save the producers of deleted
+//!    segments, if only later snapshots have them.
 //! 2. Replace `log-state`. It has the new end as its recovery point, outdates all claims, and says
 //!    that a truncation is unfinished. After a crash before this step, the log is complete.
 //! 3. Open the log. Recovery deletes everything after the new end, and continues as after a crash.
@@ -97,6 +98,11 @@ impl<D: Disk> Log<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         for _ in 0..TRIES {
             let state = self.state_after(cut).await?;
+            if state.truncation == Some(Truncation::End) {
+                let last = NextOffset(state.recovery.segment);
+                let first = (state.segments.first()).map_or(last, |row| NextOffset(row.base));
+                self.save_deleted_producers(first, last).await?;
+            }
             let found;
             (self, found) = self.reopen_with(&state, now).await?;
             let end = self.log_end_offset();

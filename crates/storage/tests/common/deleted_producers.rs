@@ -3,9 +3,11 @@
 
 use env::{Disk, Wall};
 use storage::LogConfig;
+use storage::tools::repair::{RepairOptions, repair};
 use types::{NextOffset, Offset};
 
-use super::enumerator::{Run, enumerate};
+use super::disk::MemDisk;
+use super::enumerator::{Run, each_crash, enumerate};
 use super::{config, dir, now, open, storage};
 
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
@@ -80,4 +82,46 @@ pub fn a_damaged_segment_leaves_the_producers_of_its_sound_batches() {
     assert_eq!(run.disk.read(&path), None);
     let (_, found) = open(&run.disk, &run.config).unwrap();
     assert_eq!(Vec::from_iter(found.state.producers.rows()), known);
+}
+
+/// The first of five segments is deleted, and both snapshots are after the second.
+fn deleted_before_all_snapshots() -> Run {
+    let mut run = one_batch();
+    for _ in 0..4 {
+        roll(&mut run);
+        run.append(1, 100, 0);
+        run.flush(true);
+    }
+    run.delete_before(1);
+    assert_eq!(run.disk.read(&dir().join(FIRST_SEGMENT)), None);
+    run
+}
+
+fn knows_the_first_batch(disk: &MemDisk, config: &LogConfig) -> Result<(), String> {
+    let (_, found) = open(disk, config).map_err(|error| error.to_string())?;
+    let rows = Vec::from_iter(found.state.producers.rows().map(|it| it.last_offset.0));
+    match rows.iter().copied().eq(0..found.log_end.0) {
+        true => Ok(()),
+        false => Err(format!("the producers have the batches {rows:?}")),
+    }
+}
+
+pub fn a_deep_truncation_keeps_the_producers_of_deleted_segments() {
+    for end in [1, 2] {
+        let run = deleted_before_all_snapshots();
+        let from = run.disk.op_count();
+        now(run.log.truncate(NextOffset(end))).unwrap();
+        let judge = |disk: &MemDisk, _| knows_the_first_batch(disk, &run.config);
+        each_crash("deep truncation", &run.disk, from, judge).unwrap();
+    }
+}
+
+pub fn a_repair_that_rereads_keeps_the_producers_of_deleted_segments() {
+    let Run { disk, config, .. } = deleted_before_all_snapshots();
+    let options = RepairOptions {
+        reread: true,
+        ..RepairOptions::default()
+    };
+    now(repair(&disk, &dir(), config.clone(), Wall(0), options)).unwrap();
+    knows_the_first_batch(&disk, &config).unwrap();
 }

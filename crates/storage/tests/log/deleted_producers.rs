@@ -30,6 +30,16 @@ fn a_damaged_segment_leaves_the_producers_of_its_sound_batches() {
 }
 
 #[test]
+fn a_deep_truncation_keeps_the_producers_of_deleted_segments() {
+    deleted_producers::a_deep_truncation_keeps_the_producers_of_deleted_segments();
+}
+
+#[test]
+fn a_repair_that_rereads_keeps_the_producers_of_deleted_segments() {
+    deleted_producers::a_repair_that_rereads_keeps_the_producers_of_deleted_segments();
+}
+
+#[test]
 fn a_segment_that_ends_before_the_log_start_leaves_no_transaction_open() {
     let mut model = Model::new(config(), SETTINGS);
     model.write(10, Codec::None, &[(0, Some(100))]);

@@ -147,6 +147,14 @@ const MUTANTS: &[(&str, Check)] = &[
         deleted_producers::a_damaged_segment_leaves_the_producers_of_its_sound_batches,
     ),
     (
+        "STO-deleted-producers",
+        deleted_producers::a_deep_truncation_keeps_the_producers_of_deleted_segments,
+    ),
+    (
+        "STO-deleted-producers",
+        deleted_producers::a_repair_that_rereads_keeps_the_producers_of_deleted_segments,
+    ),
+    (
         "OWN-deleted-marker",
         damage::a_deleted_transaction_does_not_stay_open,
     ),
