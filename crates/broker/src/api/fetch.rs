@@ -5,8 +5,8 @@
 mod long_poll;
 mod reports;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use env::{Clock, Entropy, Env};
 use metadata::Image;
@@ -29,6 +29,7 @@ use types::{
 use self::long_poll::Poll;
 use super::leader_hints::LeaderHints;
 use super::{Call, epoch_if_known};
+use crate::cluster::confirmation::Led;
 use crate::guard::needs;
 use crate::guard::rejections::{Closing, Reason};
 use crate::monitor::Recording;
@@ -295,6 +296,33 @@ impl<E: Env> Poll<E> {
         })
     }
 
+    /// A replaced leader would make a consumer reset an offset that its successor has.
+    async fn refuse_stale_ranges(&self, answers: &mut [FetchAnswer<E::Disk>]) {
+        let cluster = &self.context.cluster;
+        let out_of_range = |it: &FetchAnswer<E::Disk>| {
+            (it.error == ErrorCode::OFFSET_OUT_OF_RANGE)
+                .then(|| self.partition_of(&self.wanted[it.index]))?
+        };
+        let (mut led, mut doubtful) = (Led::new(), BTreeSet::new());
+        for id in answers.iter().filter_map(out_of_range) {
+            let image = cluster.image();
+            let topic = image.topic_by_id(id.topic_id);
+            match topic.and_then(|it| it.partition(id.partition.0)) {
+                Some(it) if it.leader == image.node_id() => led.extend([(id, it.leader_epoch)]),
+                _ => doubtful.extend([id]),
+            }
+        }
+        if !led.is_empty() {
+            // Most fetches do not get here, and their futures stay small.
+            doubtful.extend(Box::pin(cluster.confirmation.doubtful(cluster, &led)).await);
+        }
+        for answer in answers {
+            if out_of_range(answer).is_some_and(|id| doubtful.contains(&id)) {
+                answer.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+            }
+        }
+    }
+
     async fn read(
         self,
         kind: Kind,
@@ -303,6 +331,9 @@ impl<E: Env> Poll<E> {
     ) -> FetchResponse {
         let (reader, bytes_max) = (&self.context.reader, self.bytes_max + self.overdraft);
         let mut reads = reader.read_fetch(&mut answers, next_turn, bytes_max).await;
+        if matches!(self.requester, Requester::Consumer { .. }) && !mutant!("REP-stale-range") {
+            self.refuse_stale_ranges(&mut answers).await;
+        }
         let mut hints = LeaderHints::new(&self.context, self.listener);
         let reads_committed = matches!(
             self.requester,

@@ -14,7 +14,7 @@ use protocol::{ListOffsetsRequest, ListOffsetsResponse};
 use shard::{
     FoundOffset, Isolation, OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage,
 };
-use types::{ErrorCode, PartitionIndex, TimestampMs, TopicPartition, mutant};
+use types::{ErrorCode, LeaderEpoch, PartitionIndex, TimestampMs, TopicPartition, mutant};
 
 use super::ask_owners::{Asked, ask_owners};
 use super::{Call, epoch_if_known};
@@ -103,6 +103,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
     };
     let (tiered, local): (Vec<_>, Vec<_>) =
         (queries.extract_if(.., is_search)).partition(|it| image.head(it.partition).is_some());
+    let is_end = |it: &&OffsetQuery| matches!(it.spec, OffsetSpec::Latest) && !it.accepts_stale;
+    let ends = queries.iter().filter(is_end);
+    let ends = Vec::from_iter(ends.map(|it| (it.partition, places[it.index])));
     let (to, context, client) = (call.to, call.context.clone(), call.peer.addr.ip());
     // The answer must include what earlier answers acknowledge. Other clients ask at once, so that
     // their requests wait for syncs at the same time.
@@ -117,6 +120,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             None => ask(&context, queries).await,
         };
         fill(&context, client, &mut response, &places, asked).await;
+        if !mutant!("REP-stale-end") {
+            refuse_stale_ends(&context, &mut response, &ends).await;
+        }
         let admission = &context.admission;
         for (searches, permits) in [
             (local, &admission.searches),
@@ -138,6 +144,26 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
         }
         to.frame(&response)
     }))
+}
+
+/// A replaced leader would name an old end, and an application would restore too little of its state.
+/// `ends` has the places of the ends in the response.
+async fn refuse_stale_ends<E: Env>(
+    context: &Context<E>,
+    response: &mut ListOffsetsResponse,
+    ends: &[(TopicPartition, (usize, usize))],
+) {
+    let led = ends.iter().filter_map(|(id, (topic, partition))| {
+        let found = &response.topics[*topic].partitions[*partition];
+        (found.error_code == 0).then_some((*id, LeaderEpoch(found.leader_epoch)))
+    });
+    let (cluster, led) = (&context.cluster, led.collect());
+    let doubtful = cluster.confirmation.doubtful(cluster, &led).await;
+    for (_, (topic, partition)) in ends.iter().filter(|(id, _)| doubtful.contains(id)) {
+        let out = &mut response.topics[*topic].partitions[*partition];
+        (out.offset, out.leader_epoch) = (-1, -1);
+        out.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
+    }
 }
 
 /// A search needs megabytes, which its shard copies. So each needs a permit.

@@ -8,10 +8,11 @@ use types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
 
 use super::ask_owners::ask_owners;
 use super::{Call, epoch_if_known};
-use crate::guard::{Describe, needs, with_partition};
+use crate::cluster::confirmation::has_later_epoch;
+use crate::guard::{ClusterAction, Describe, needs, with_partition};
 use crate::net::answer::Reply;
 
-needs!(OffsetForLeaderEpochRequest: Describe on Topic);
+needs!(OffsetForLeaderEpochRequest: Describe on Topic, ClusterAction on Cluster);
 
 pub(crate) async fn handle<E: Env>(
     call: Call<'_, E>,
@@ -21,8 +22,12 @@ pub(crate) async fn handle<E: Env>(
     let mut response = OffsetForLeaderEpochResponse::default();
     let mut places = Vec::new();
     let mut queries = Vec::new();
+    let is_broker = request.replica_id >= 0 && call.access.allows_cluster(ClusterAction);
     for topic in &request.topics {
-        let found = call.access.topic(Describe, &image, &topic.topic);
+        let found = match is_broker {
+            true => (image.topic(&topic.topic)).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            false => call.access.topic(Describe, &image, &topic.topic),
+        };
         let mut out = OffsetForLeaderTopicResult {
             topic: topic.topic.clone(),
             ..Default::default()
@@ -34,7 +39,14 @@ pub(crate) async fn handle<E: Env>(
                 end_offset: -1,
                 ..Default::default()
             };
+            let epoch = epoch_if_known(partition.current_leader_epoch);
+            // A leader asks whether it has a successor. A replica that is not open knows no epoch.
+            let is_fenced =
+                |id| is_broker && epoch.is_some_and(|it| has_later_epoch(&image, id, it));
             match with_partition(found, partition.partition) {
+                Ok(found) if is_fenced(found.id_of(partition.partition)) => {
+                    answer.error_code = ErrorCode::FENCED_LEADER_EPOCH.0;
+                }
                 Ok(found) => {
                     queries.push(EpochQuery {
                         index: places.len(),
@@ -42,7 +54,7 @@ pub(crate) async fn handle<E: Env>(
                             topic_id: found.id,
                             partition: PartitionIndex(partition.partition),
                         },
-                        current_leader_epoch: epoch_if_known(partition.current_leader_epoch),
+                        current_leader_epoch: epoch,
                         leader_epoch: LeaderEpoch(partition.leader_epoch),
                     });
                     places.push((response.topics.len(), out.partitions.len()));

@@ -6,6 +6,7 @@
 //! | `publish`, `strays` | hand new metadata to the shards; set aside logs that no topic owns |
 //! | `forward` | requests to the active controller |
 //! | `membership` | joining, registration, heartbeats, and evidence of dead brokers |
+//! | `confirmation` | a leader makes sure that it has no successor |
 //! | `log_dirs` | which directory holds each replica; failed and hanging disks |
 //! | `auto_create` | creates internal topics |
 
@@ -15,6 +16,7 @@ pub(crate) mod publish;
 mod strays;
 
 pub(crate) mod auto_create;
+pub(crate) mod confirmation;
 pub(crate) mod forward;
 pub(crate) mod log_dirs;
 pub(crate) mod membership;

@@ -6,6 +6,7 @@ use env::{Env, watch};
 use metadata::Image;
 use types::{TopicPartition, Uuid};
 
+use super::confirmation::Confirmation;
 use super::forward::ControllerHandle;
 use super::log_dirs::hangs::Withdrawal;
 use super::membership::departures::Departures;
@@ -30,6 +31,7 @@ pub(crate) struct ClusterView<E: Env> {
     pub is_ready: watch::Receiver<bool>,
     pub controller: ControllerHandle<E>,
     pub withdrawal: Withdrawal,
+    pub confirmation: Confirmation<E>,
     pub suspects: Suspects,
     pub departures: Arc<Departures>,
 }

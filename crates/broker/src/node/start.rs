@@ -26,6 +26,7 @@ use super::observer::Observer;
 use super::shards::ShardTasks;
 use super::tasks::{Failure, Tasks};
 use super::{Node, StartError};
+use crate::cluster::confirmation::Confirmation;
 use crate::cluster::forward::ControllerHandle;
 use crate::cluster::log_dirs::{self, assignments, moves};
 use crate::cluster::membership::broker::Lifecycle;
@@ -223,6 +224,7 @@ impl<E: Env> Node<E> {
         let rejections = telemetry.rejections.clone();
         let guard = Guard::new(&config, dir.cluster_id(), registration, rejections);
         let cluster = ClusterView {
+            confirmation: Confirmation::new(&env, &config.security.to_brokers),
             env,
             config: Arc::new(config),
             process,

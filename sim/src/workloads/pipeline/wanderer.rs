@@ -76,20 +76,15 @@ async fn ask_for_the_end(
         }],
         ..Default::default()
     };
-    let (Ok(listed), Ok(fetched)) = (
-        ask(wire, broker, request, 5).await,
-        ask(wire, broker, fetch_of(at, acknowledged + 1, 0), 6).await,
-    ) else {
-        return;
-    };
-    let (listed, fetched) = (
-        &listed.topics[0].partitions[0],
-        &fetched.responses[0].partitions[0],
-    );
-    let is_behind = (listed.error_code == 0 && listed.offset <= acknowledged)
-        || fetched.error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0;
-    // When the network heals, old fetches of followers can arrive before the metadata.
-    actor.judge("R8", !is_behind || actor.is_draining(), || {
+    let names_old_end = ask(wire, broker, request, 5).await.is_ok_and(|it| {
+        let listed = &it.topics[0].partitions[0];
+        listed.error_code == 0 && listed.offset <= acknowledged
+    });
+    let fetched = ask(wire, broker, fetch_of(at, acknowledged + 1, 0), 6).await;
+    let resets_offset = fetched.is_ok_and(|it| {
+        it.responses[0].partitions[0].error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0
+    });
+    actor.judge("R8", !names_old_end && !resets_offset, || {
         let _about = about::record(at, acknowledged);
         format!("node {broker} says that {at} ends before the acknowledged offset {acknowledged}")
     });

@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use env::{Clock, Env, race3, watch};
+use env::{Clock, Env, race, race3, watch};
 use flow::wait::{pause, within};
 use metadata::{BrokerRegistration, Image};
 use protocol::broker_registration_request::{Feature, Listener};
@@ -145,6 +145,7 @@ impl<E: Env> Lifecycle<E> {
     fn note_contact(&self, asked_at: Mono) {
         let contacts = &self.shards.replication.contacts;
         contacts.controller_answered(asked_at, &self.cluster.image());
+        self.cluster.confirmation.session_renewed(asked_at);
     }
 
     /// How long the id may be refused before it counts as taken.
@@ -231,7 +232,10 @@ impl<E: Env> Lifecycle<E> {
                 new.position() != image.position() && !new.is_active(config.node_id)
             };
             let news = race3(
-                self.cluster.withdrawal.is_due.notified(),
+                race(
+                    self.cluster.withdrawal.is_due.notified(),
+                    self.cluster.confirmation.wants_heartbeat.notified(),
+                ),
                 images.wait_for(is_news),
                 self.are_logs_open
                     .wait_for(|are_open| is_opening && *are_open),
