@@ -155,14 +155,23 @@ pub fn run(seeds: u64, start: u64) -> Report {
 }
 
 /// Runs a campaign. `after_seed` is called after each seed, with the description of its failure if it failed.
-pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -> Report {
+pub fn run_with(campaign: &Campaign, after_seed: impl FnMut(Option<&str>)) -> Report {
+    run_chosen(campaign, &campaign.given.into(), after_seed)
+}
+
+/// The same with `choices` in the place of [`Campaign::given`].
+pub(crate) fn run_chosen(
+    campaign: &Campaign,
+    choices: &swarm::Choices,
+    mut after_seed: impl FnMut(Option<&str>),
+) -> Report {
     let mut report = Report {
         start: campaign.start,
         ..Report::default()
     };
     for number in (0..campaign.seeds).take_while(|_| !campaign.is_over()) {
         let seed = campaign.start + number * campaign.step;
-        let scenario = swarm::draw_with(seed, campaign.given);
+        let scenario = choices.draw(seed);
         let outcome = if campaign.coverage {
             let (outcome, recording) = record(&scenario);
             report.coverage.add(seed, points(&outcome, &recording));

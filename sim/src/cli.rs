@@ -173,7 +173,7 @@ pub struct Draw {
     #[arg(long, value_name = "SEED", value_parser = seed)]
     seed: u64,
     #[command(flatten)]
-    given: swarm::Given,
+    choices: swarm::Choices,
 }
 
 /// The options of `meta`.
@@ -462,9 +462,10 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
         Command::View(args) => view(args),
         Command::Shrink(args) => shrink(args),
         Command::Replay(args) => replay(args, log),
-        Command::Draw(args) => Ok(Done::Draw(Box::new(swarm::draw_with(
-            args.seed, args.given,
-        )))),
+        Command::Draw(args) => {
+            args.choices.check()?;
+            Ok(Done::Draw(Box::new(args.choices.draw(args.seed))))
+        }
         Command::Meta(args) => match &args.child {
             None => compare(args.seed),
             Some(ask) => {

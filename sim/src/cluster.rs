@@ -176,6 +176,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
     let has_id = (cluster.nodes.len() > 1 && node.role != Role::Joiner)
         || scenario.plans(|fault| matches!(fault, Fault::ForeignDisk(_)));
     let security = scenario.tenants.as_ref().map(|it| it.security(&listeners));
+    let usual = Limits::default();
     BrokerConfig {
         observer: None,
         node_id,
@@ -215,11 +216,14 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
             journal_bytes_max: cluster.journal_bytes_max,
             segment_bytes_max: cluster.segment_bytes_max,
             read_ahead_piece_bytes: 4 << 10,
+            fetch_bytes_max: (cluster.number("fetch.max.bytes")).unwrap_or(usual.fetch_bytes_max),
+            connection_idle_ms_max: (cluster.number("connections.max.idle.ms"))
+                .map_or(usual.connection_idle_ms_max, |ms| ms as i64),
             open_files: broker::OpenFiles {
                 connections: 10_000,
                 logs: cluster.open_files_max.unwrap_or(10_000),
             },
-            ..Limits::default()
+            ..usual
         },
         static_configs: cluster.configs.clone(),
     }

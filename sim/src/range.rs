@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::campaign::{Campaign, Report, merge, run_with};
+use crate::campaign::{Campaign, Report, merge, run_chosen};
 use crate::cli::{SimError, planted, seed};
 use crate::failure::write;
 use crate::oracles::name_of;
@@ -42,7 +42,7 @@ pub struct Run {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: u64,
     #[command(flatten)]
-    given: swarm::Given,
+    choices: swarm::Choices,
     /// Directory for the files of failures.
     #[arg(long, value_name = "DIR", default_value = "failures")]
     failures: PathBuf,
@@ -84,6 +84,7 @@ pub(crate) fn run(args: &Run) -> Result<Ran, SimError> {
     if start.checked_add(seeds).is_none() {
         return Err(SimError::Seeds);
     }
+    args.choices.check()?;
     stop::at_a_signal();
     // Find out before the runs whether the files can be written.
     for path in args.coverage.iter().chain(&args.junit) {
@@ -93,15 +94,14 @@ pub(crate) fn run(args: &Run) -> Result<Ran, SimError> {
     let campaign = Campaign {
         failures: Some(args.failures.clone()),
         shrink: !args.no_shrink,
-        given: args.given,
         coverage: args.coverage.is_some(),
         until: args.time.and_then(|it| begun.checked_add(it)),
         ..Campaign::new(start, seeds)
     };
-    let report = in_threads(&campaign, args.threads);
+    let report = in_threads(&campaign, &args.choices, args.threads);
     let ran = Ran {
         seconds: begun.elapsed().as_secs_f64(),
-        holes: match args.no_holes || must_be_whole(&report, args.given) {
+        holes: match args.no_holes || must_be_whole(&report, &args.choices) {
             true => report.holes(),
             false => Vec::new(),
         },
@@ -124,12 +124,12 @@ pub(crate) fn run(args: &Run) -> Result<Ran, SimError> {
 }
 
 /// A planted bug can end most runs early, or keep something from happening.
-fn must_be_whole(report: &Report, given: swarm::Given) -> bool {
-    report.seeds >= CAMPAIGN_SEEDS && given == swarm::Given::default() && planted().is_none()
+fn must_be_whole(report: &Report, choices: &swarm::Choices) -> bool {
+    report.seeds >= CAMPAIGN_SEEDS && choices.is_general() && planted().is_none()
 }
 
 /// Runs a campaign in some threads, each of which takes every so many-th seed.
-pub(crate) fn in_threads(campaign: &Campaign, threads: u64) -> Report {
+pub(crate) fn in_threads(campaign: &Campaign, choices: &swarm::Choices, threads: u64) -> Report {
     panics::quiet();
     let progress = Mutex::new((Progress::new(), 0_u64, 0_u64));
     let after_seed = |failure: Option<&str>| {
@@ -162,7 +162,7 @@ pub(crate) fn in_threads(campaign: &Campaign, threads: u64) -> Report {
             };
             scope.spawn(move || {
                 let _uncaught = Uncaught(None);
-                run_with(&part, after_seed)
+                run_chosen(&part, choices, after_seed)
             })
         });
         let parts: Vec<_> = parts.collect();
@@ -261,11 +261,11 @@ mod tests {
     fn a_long_run_of_the_general_swarm_must_have_no_holes() {
         let (mut report, mut given) = (Report::default(), swarm::Given::default());
         report.seeds = CAMPAIGN_SEEDS - 1;
-        assert!(!must_be_whole(&report, given));
+        assert!(!must_be_whole(&report, &given.into()));
         report.seeds += 1;
-        assert!(must_be_whole(&report, given));
+        assert!(must_be_whole(&report, &given.into()));
         given.nodes = Some(1);
-        assert!(!must_be_whole(&report, given));
+        assert!(!must_be_whole(&report, &given.into()));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use types::coverage::{self, Point};
+use types::knobs;
 use world::objects::Bucket;
 use world::seed::Draw;
 use world::{Failure, Fingerprint, TraceOptions, World};
@@ -139,7 +140,9 @@ fn new_world(scenario: &Scenario, trace: TraceOptions) -> World {
 fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, World) {
     let _uncaught = Uncaught(Some(scenario.seed));
     coverage::watch();
+    knobs::set(|name| scenario.knobs.get(name).copied());
     let end = drive(&mut world, scenario, history);
+    knobs::set(|_| None);
     if let Err(failure) = end {
         judge_failure(&failure, history);
     }
@@ -243,6 +246,7 @@ pub(crate) fn judge_nodes(world: &mut World, site: &Site, roles: Vec<Role>) {
             history.seen(event)
         }
     });
+    faults::points::watch(world, site.clone());
     crate::watch::start(world, site.clone(), roles);
 }
 

@@ -77,6 +77,9 @@ pub struct Scenario {
     /// With it, the topics of the pipeline and the queue are tiered, unless they are compacted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bucket: Option<Bucket>,
+    /// The constants of `knob!` that are tiny, by their names.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub knobs: std::collections::BTreeMap<String, u32>,
     /// The planned faults.
     #[serde(default)]
     pub faults: Vec<Planned>,

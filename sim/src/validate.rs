@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use metadata::configs::{self, Scope};
 use serde_json::Value;
+use types::knobs::KNOBS;
 
 use crate::faults::Target;
 use crate::scenario::Scenario;
@@ -20,6 +21,7 @@ pub(crate) fn scenario(scenario: &Scenario) -> Result<(), String> {
     numbers("", "", &tree)?;
     cluster(scenario)?;
     topics(scenario)?;
+    knobs(scenario)?;
     faults(scenario)
 }
 
@@ -128,6 +130,23 @@ fn topics(scenario: &Scenario) -> Result<(), String> {
     }
 }
 
+fn knobs(scenario: &Scenario) -> Result<(), String> {
+    for (name, value) in &scenario.knobs {
+        let Some(knob) = KNOBS.iter().find(|it| it.name == name) else {
+            return Err(format!(
+                "`knobs` has {name:?}, and no `knob!` has this name; remove it"
+            ));
+        };
+        if !knob.tiny.contains(value) {
+            let (low, high) = (knob.tiny.start(), knob.tiny.end());
+            return Err(format!(
+                "the knob {name:?} is {value}; choose a value from {low} to {high}, or remove it"
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn faults(scenario: &Scenario) -> Result<(), String> {
     let (storm_ms, last) = (scenario.storm_ms, scenario.cluster.nodes.len() as i32);
     for planned in &scenario.faults {
@@ -173,6 +192,8 @@ mod tests {
             ("max = 50", "max = 99999999999", "value_bytes_max` is 99999999999"),
             ("load-0", "a b", "has the name \"a b\""),
             ("topic = 0", "topic = 1", "has `topic = 1`"),
+            ("[cluster]", "[knobs]\nnonsense = 1\n[cluster]", "no `knob!` has this name"),
+            ("[cluster]", "[knobs]\n\"files read at once\" = 0\n[cluster]", "a value from 1 to 3"),
             (kill, "clock-rate = { ppm = -2000000 }", "`faults[2].fault.clock-rate.ppm`"),
         ];
         for (old, new, part) in mistakes {

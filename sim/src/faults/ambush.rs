@@ -4,14 +4,19 @@
 use protocol::ApiKey;
 use serde::{Deserialize, Serialize};
 use storage::names;
+use world::seed::mix;
 use world::tap::Route;
 use world::{NodeId, World};
 
 use super::kind::{Kind, Strike, Subject};
+use super::kinds::{KillClient, PauseClient};
+pub use super::points::Mark;
 use super::supervisor::Site;
 use super::{Fault, Planned, Target, apply};
 use crate::recording::{What, note};
 use crate::scenario::node_id;
+
+const AT_A_POINT: &str = "ambush-at-a-point";
 
 /// A fault that waits for a cue. Only the nodes in [`Planned::on`] give the cue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +41,7 @@ impl Kind for Ambush {
     const NAME: &str = "ambush";
     /// [`Fault::keeps_data`] also asks the fault that it brings.
     const KEEPS_DATA: bool = true;
+    const EFFECTS: &[&str] = &[Self::NAME, AT_A_POINT];
 
     fn apply(&self, strike: &mut Strike<'_>) {
         strike.site.lay_ambush(self.clone(), strike.hit);
@@ -74,6 +80,41 @@ pub enum Cue {
     LogStart,
     /// It opens an empty log of a partition.
     EmptyLog,
+    /// It reaches this point of `sometimes!`. The points of clients count, too, if the fault is one of a
+    /// client, which then hits that client, or if the victim is the controller or all nodes.
+    Point(Mark),
+    /// It reaches one of the points that this number chooses. Each step of a run has about the same
+    /// chance, however often it is repeated, and points that few runs reach have more.
+    AnyPoint(u32),
+    /// It sends one of the kinds of requests and responses that this number chooses: a quarter of all
+    /// but fetches, which are too frequent.
+    AnyMessage(u32),
+}
+
+impl Cue {
+    /// Whether a fault that waits for this cue takes `given`. For a point, `nth` counts its visits.
+    pub(super) fn takes(self, given: Cue, nth: u64) -> bool {
+        let is_chosen = |salt: u32, api: i16, side: u64| {
+            ![ApiKey::FETCH, ApiKey::API_VERSIONS].contains(&ApiKey(api))
+                && mix(mix(salt.into(), api as u64), side).is_multiple_of(4)
+        };
+        match (self, given) {
+            (Cue::AnyPoint(salt), Cue::Point(mark)) => mark.is_chosen(salt, nth),
+            (Cue::AnyMessage(salt), Cue::Request(api)) => is_chosen(salt, api, 0),
+            (Cue::AnyMessage(salt), Cue::Response(api)) => is_chosen(salt, api, 1),
+            _ => self == given,
+        }
+    }
+}
+
+impl Ambush {
+    /// Whether it has a victim if a client gives the cue.
+    pub(super) fn hears_clients(&self) -> bool {
+        let is_of_a_client =
+            |it: &Fault| matches!(it, Fault::KillClient(_) | Fault::PauseClient(_));
+        matches!(self.victim, Victim::Controller | Victim::All)
+            || self.fault.as_deref().is_some_and(is_of_a_client)
+    }
 }
 
 /// The files whose syncs are cues.
@@ -140,7 +181,22 @@ pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Op
                 });
             }
         }
-        let Some(fault) = ambush.fault else { continue };
+        let Some(mut fault) = ambush.fault else {
+            continue;
+        };
+        if let Cue::Point(mark) = cue {
+            site.history.exercised(AT_A_POINT);
+            tracing::info!(point = mark.name(), "a fault has waited for this");
+            note(world.now_ns(), Some(actor.index()), || {
+                What::Fault("ambush", format!("is where {}", mark.name()))
+            });
+        }
+        if let Fault::KillClient(KillClient { client, .. })
+        | Fault::PauseClient(PauseClient { client, .. }) = &mut *fault
+            && let Some(index) = site.clients().iter().position(|it| *it == actor)
+        {
+            *client = index;
+        }
         let on = Target::Nodes(match ambush.victim {
             Victim::Actor => vec![id(actor)],
             Victim::Receiver => vec![id(route.map_or(actor, |it| it.to))],

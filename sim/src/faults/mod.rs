@@ -8,6 +8,7 @@ mod founding;
 mod kind;
 pub mod kinds;
 mod links;
+pub(crate) mod points;
 pub mod process;
 pub mod supervisor;
 mod words;

@@ -8,7 +8,7 @@ use world::seed::Draw;
 use world::{NodeId, World};
 
 use super::Target;
-use super::ambush::{Ambush, Cue};
+use super::ambush::{Ambush, Cue, Mark};
 use super::disks::{self, Spares};
 use super::process::Server;
 use crate::history::{History, METADATA};
@@ -29,6 +29,8 @@ struct Plan {
     is_healing: bool,
     /// Each with the machines that can give its cue.
     ambushes: Vec<(Ambush, Vec<NodeId>)>,
+    /// How often each point was reached.
+    visits: BTreeMap<Mark, u64>,
 }
 
 /// The machines of a run.
@@ -141,15 +143,24 @@ impl Site {
     /// Removes and returns the ambushes that this cue starts.
     #[must_use]
     pub fn take_ambushes(&self, cue: Cue, actor: NodeId) -> Vec<Ambush> {
+        let (mut plan, mut nth) = (self.plan(), 1);
+        if let Cue::Point(mark) = cue {
+            nth = *plan
+                .visits
+                .entry(mark)
+                .and_modify(|it| *it += 1)
+                .or_insert(1);
+        }
+        let is_client = actor.index() >= self.servers.len();
         let mut is_used_up = false;
         let is_due = |(it, actors): &mut (Ambush, Vec<NodeId>)| {
-            let counts = it.cue == cue && actors.contains(&actor) && !is_used_up;
+            let is_heard = actors.contains(&actor) || (is_client && it.hears_clients());
+            let counts = is_heard && !is_used_up && it.cue.takes(cue, nth);
             is_used_up |= counts && matches!(cue, Cue::Sync(_));
             let is_due = counts && it.skip == 0;
             it.skip = it.skip.saturating_sub(u32::from(counts));
             is_due
         };
-        let mut plan = self.plan();
         let due = plan.ambushes.extract_if(.., is_due);
         due.map(|(it, _)| it).collect()
     }

@@ -55,7 +55,7 @@ impl Display for Ambush {
         }
         let is_message = matches!(
             self.cue,
-            Cue::Request(_) | Cue::Response(_) | Cue::VotersChange
+            Cue::Request(_) | Cue::Response(_) | Cue::VotersChange | Cue::AnyMessage(_)
         );
         if is_message && self.hold_ms > 0 {
             write!(f, ", which is held for {} ms", self.hold_ms)?;
@@ -94,6 +94,9 @@ impl Display for Cue {
             Cue::Sync(FileKind::Probe) => f.write_str("a probe of a log directory"),
             Cue::LogStart => f.write_str("a node's move of a log start"),
             Cue::EmptyLog => f.write_str("a node's opening of an empty log"),
+            Cue::Point(mark) => write!(f, "the point \"{}\"", mark.name()),
+            Cue::AnyPoint(_) => f.write_str("a point that the run chooses"),
+            Cue::AnyMessage(_) => f.write_str("a message that the run chooses"),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Looks for new failures for some time.
 //!
 //! After the first few, about half of the runs are new seeds. The others change the faults of runs
-//! that have reached a new point of [`crate::coverage`]. Of each kind of failure, the first is shrunk
+//! that have reached a new point of [`crate::coverage`] or a rare branch, and often aim one at that branch.
+//! Of each kind of failure, the first is shrunk
 //! and written down, and the others are counted.
 
 mod state;
@@ -48,7 +49,7 @@ pub struct Hunt {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: u64,
     #[command(flatten)]
-    given: swarm::Given,
+    choices: swarm::Choices,
     /// Directory for the files of failures, the coverage, and the state of the hunt.
     #[arg(long, value_name = "DIR", default_value = "failures")]
     failures: PathBuf,
@@ -93,6 +94,7 @@ struct Shared {
 /// # Errors
 /// The directory cannot be read or written.
 pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
+    args.choices.check()?;
     stop::at_a_signal();
     let progress = Progress::new();
     let state = resume(args, &progress)?;
@@ -138,7 +140,7 @@ pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
 
 fn resume(args: &Hunt, progress: &Progress) -> Result<State, SimError> {
     let checksum = crate::program::checksum()?;
-    let setup = format!("{} {checksum:08x} {:?}", program(), args.given);
+    let setup = format!("{} {checksum:08x}{}", program(), args.choices);
     let mut state = State::load(&args.failures)?.unwrap_or_else(|| {
         // A million seeds further on with each second.
         State::starting_at(unix_seconds() * 1_000_000)
@@ -213,7 +215,7 @@ impl Hunter<'_> {
             return None;
         }
         shared.runs += 1;
-        Some(shared.state.next_job(self.args.given))
+        Some(shared.state.next_job(&self.args.choices))
     }
 
     fn work(&self) -> Result<(), SimError> {

@@ -1,10 +1,11 @@
 //! Changes the faults of a scenario. The run stays the same up to the first change.
 //!
-//! Only faults that keep the data are added or aimed elsewhere. The swarm chooses the others to fit
+//! Only faults that damage no data are added or aimed elsewhere. The swarm chooses the others to fit
 //! the cluster, and more of them could lose what no cluster can keep.
 
 use world::seed::{ChaCha8Rng, Draw};
 
+use crate::faults::ambush::{Cue, Mark};
 use crate::faults::{Planned, Target};
 use crate::scenario::Scenario;
 use crate::swarm::{self, Given};
@@ -12,11 +13,17 @@ use crate::swarm::{self, Given};
 /// Above this, faults are no longer added.
 const FAULTS_MAX: usize = 40;
 
-/// A scenario like this one, with one to three changes.
-pub(super) fn vary(scenario: &Scenario, rng: &mut ChaCha8Rng) -> Scenario {
+/// A scenario like this one, with a fault at one of its rare `marks`, or with one to three other changes.
+pub(super) fn vary(scenario: &Scenario, marks: &[Mark], rng: &mut ChaCha8Rng) -> Scenario {
     let mut varied = scenario.clone();
-    for _ in 0..1 + rng.below(3) {
-        change(&mut varied, rng);
+    if !marks.is_empty() && varied.faults.len() < FAULTS_MAX && rng.coin() {
+        // Nothing else changes, so the run reaches the point again.
+        let cue = Cue::Point(marks[rng.index(marks.len())]);
+        swarm::chains::plan_at_a_step(rng, &mut varied, 0, Target::All, cue);
+    } else {
+        for _ in 0..1 + rng.below(3) {
+            change(&mut varied, rng);
+        }
     }
     varied.faults.sort_by_key(|planned| planned.at_ms);
     if varied == *scenario {
@@ -89,7 +96,7 @@ mod tests {
         for first in (0..50).map(swarm::draw) {
             let mut scenario = first.clone();
             for _ in 0..10 {
-                let varied = vary(&scenario, rng);
+                let varied = vary(&scenario, &[], rng);
                 assert_ne!(varied, scenario);
                 assert_eq!(harsh(&varied), harsh(&first));
                 scenario = varied;

@@ -154,9 +154,7 @@ impl Inner {
         let Some(tiers) = &mut self.tiers else { return };
         let end = head.start.max(head.end.position());
         match *seen {
-            Seen::Assigned { leader, .. } if leader == node => {
-                tiers.elected.extend([(node, at)])
-            }
+            Seen::Assigned { leader, .. } if leader == node => tiers.elected.extend([(node, at)]),
             Seen::Assigned { .. } => tiers.elected.retain(|it| *it != (node, at)),
             Seen::LogStart { log_start, .. } if is_known => {
                 self.judge.check("O1", log_start <= end, || {

@@ -35,7 +35,7 @@ use crate::failure::write;
 use crate::mutants::{MUTANTS, Mutant};
 use crate::progress::Progress;
 use crate::stop;
-use crate::swarm::Given;
+use crate::swarm::Choices;
 
 const FINDS: u64 = 10;
 
@@ -64,13 +64,16 @@ pub struct Scoreboard {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: u64,
     #[command(flatten)]
-    given: Given,
+    choices: Choices,
     /// Only bugs whose names contain this text, or one of several with commas between them.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
     /// Only this number of bugs, chosen by a hash of their names.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     sample: Option<u16>,
+    /// Only the bugs that this file names, one in each line.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "sample"])]
+    list: Option<PathBuf>,
     /// Directory for the counts so far.
     #[arg(long, value_name = "DIR", default_value = "failures")]
     state: PathBuf,
@@ -133,10 +136,14 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
         return Err(SimError::NotBuiltIn);
     }
     if args.child {
-        worker::serve(args.given);
+        worker::serve(&args.choices);
         return Ok(Done::Child(String::new()));
     }
-    let bugs = choose(args.only.as_deref(), args.sample)?;
+    args.choices.check()?;
+    let bugs = match &args.list {
+        Some(file) => listed(file)?,
+        None => choose(args.only.as_deref(), args.sample)?,
+    };
     let begun = Instant::now();
     stop::at_a_signal();
     let (mut state, path) = args.resume("scoreboard", args.start, &bugs)?;
@@ -153,6 +160,26 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
         board = ended.and(args.report(&bugs, &state, Some(&control)))?;
     }
     Ok(Done::Scoreboard(board))
+}
+
+/// The bugs that a file names.
+fn listed(file: &Path) -> Result<Vec<Mutant>, SimError> {
+    let text =
+        std::fs::read_to_string(file).map_err(|error| SimError::File(file.to_owned(), error))?;
+    let names: Vec<_> = text.split_whitespace().collect();
+    if let Some(name) = (names.iter()).find(|name| MUTANTS.iter().all(|bug| bug.name != **name)) {
+        return Err(SimError::NoSuchBug((*name).to_owned()));
+    }
+    if names.is_empty() {
+        let text = format!(
+            "{} names no bug; write one name in each line",
+            file.display()
+        );
+        return Err(SimError::Usage(text));
+    }
+    Ok((MUTANTS.iter().filter(|bug| names.contains(&bug.name)))
+        .copied()
+        .collect())
 }
 
 /// The bugs of `--only` and `--sample`, in the order of their list.
@@ -183,7 +210,8 @@ impl Scoreboard {
         bugs: &[Mutant],
     ) -> Result<(State, PathBuf), SimError> {
         // A short run with other options must not replace the counts of a night.
-        let hash = types::mutants::hash(&self.options());
+        let names: String = bugs.iter().map(|bug| bug.name).collect();
+        let hash = types::mutants::hash(&(self.options() + &names));
         let path = self.state.join(format!("{name}-{hash:016x}.json"));
         let new = State::new(
             crate::program::checksum()?,
@@ -235,33 +263,20 @@ impl Scoreboard {
 
     /// The options that change what a seed adds to the counts.
     fn options(&self) -> String {
-        let Given {
-            nodes,
-            transactions,
-            queues,
-            misdirect,
-            story,
-            secure,
-            tiered,
-        } = self.given;
         let options = [
             (self.start != 0).then(|| format!("start {}", self.start)),
             (self.finds != FINDS).then(|| format!("finds {}", self.finds)),
-            nodes.map(|it| format!("nodes {it}")),
-            transactions.then(|| "transactions".to_owned()),
-            queues.then(|| "queues".to_owned()),
-            misdirect.then(|| "misdirect".to_owned()),
-            story.map(|it| format!("story {}", it.name)),
-            secure.then(|| "secure".to_owned()),
-            tiered.then(|| "tiered".to_owned()),
             self.only.as_ref().map(|it| format!("only {it}")),
             self.sample.map(|it| format!("sample {it}")),
+            self.list
+                .as_ref()
+                .map(|it| format!("list {}", it.display())),
         ];
         let mut text = String::new();
         for option in options.iter().flatten() {
             let _ = write!(text, " --{option}");
         }
-        text
+        text + &self.choices.to_string()
     }
 
     /// Makes the board, and writes its page if the options ask for that.
@@ -276,7 +291,7 @@ impl Scoreboard {
         let board = Board {
             commit: state.commit.clone(),
             options: self.options(),
-            is_general: self.given == Given::default(),
+            is_general: self.choices.is_general(),
             start: state.start,
             seeds: state.seeds,
             finds_max: state.finds_max,
@@ -310,6 +325,12 @@ mod tests {
         assert!(small.is_subset(&large));
         let families: BTreeSet<_> = small.iter().map(|name| &name[..3]).collect();
         assert!(families.len() >= 7, "{small:?}");
+    }
+
+    #[test]
+    fn the_fixed_sample_names_sixty_bugs() {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("sample.txt");
+        assert_eq!(listed(&file).unwrap().len(), 60);
     }
 
     #[test]

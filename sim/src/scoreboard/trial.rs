@@ -12,7 +12,7 @@ use types::mutants::was_reached;
 use world::TraceOptions;
 
 use crate::run::{run_scenario, runs_like};
-use crate::swarm::{self, Given};
+use crate::swarm::Choices;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Job {
@@ -39,8 +39,8 @@ pub(super) enum Effect {
     Found { invariant: String, detail: String },
 }
 
-pub(super) fn run(job: &Job, given: Given) -> Trial {
-    let scenario = swarm::draw_with(job.seed, given);
+pub(super) fn run(job: &Job, choices: &Choices) -> Trial {
+    let scenario = choices.draw(job.seed);
     activate(&[]);
     let (control, _) = run_scenario(&scenario, TraceOptions::default());
     if let Some(failure) = control.failure {

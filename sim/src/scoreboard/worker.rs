@@ -10,7 +10,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use super::trial::{self, Job, Trial};
 use crate::cli::SimError;
-use crate::swarm::Given;
+use crate::swarm::Choices;
 
 pub(super) struct Worker {
     program: PathBuf,
@@ -65,10 +65,10 @@ impl Drop for Worker {
 }
 
 /// The child's side.
-pub(super) fn serve(given: Given) {
+pub(super) fn serve(choices: &Choices) {
     let lines = io::stdin().lines().map_while(Result::ok);
     for job in lines.map_while(|line| serde_json::from_str(&line).ok()) {
-        let answer = serde_json::to_string(&trial::run(&job, given));
+        let answer = serde_json::to_string(&trial::run(&job, choices));
         if writeln!(io::stdout(), "{}", answer.expect("maps and strings")).is_err() {
             return;
         }

@@ -18,6 +18,7 @@ pub(super) fn round(search: &mut Search<'_>) {
     for switch in SWITCHES {
         search.attempt(switch);
     }
+    knobs(search);
     for index in (0..search.best.scenario.cluster.nodes.len()).rev() {
         search.attempt(|it| nodes::remove(it, index));
     }
@@ -47,6 +48,20 @@ const SWITCHES: [fn(&mut Scenario); 13] = [
     |it| it.cluster.journal_bytes = 0,
     |it| it.cluster.journal_bytes_max = 0,
 ];
+
+fn knobs(search: &mut Search<'_>) {
+    super::thin(
+        search.best.scenario.knobs.len(),
+        search.is_first_round,
+        |part| {
+            search.attempt(|it| {
+                let mut indexes = 0..;
+                it.knobs
+                    .retain(|_, _| indexes.next().is_some_and(|it| !part.contains(&it)));
+            })
+        },
+    );
+}
 
 fn topics(search: &mut Search<'_>) {
     for index in (0..search.best.scenario.topics.len()).rev() {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::cluster::SELECTOR;
+use super::load::may_lose_a_disk;
 use super::{Size, text};
-use crate::faults::Fault;
 use crate::scenario::{Operation, Operator, Scenario, Sending, Topic};
 use crate::workloads::WORKLOADS;
 
@@ -30,6 +30,20 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
     } else {
         follow_written_records(scenario);
     }
+}
+
+/// Removes the plain clients.
+pub(super) fn make_room(scenario: &mut Scenario) {
+    scenario.topics.truncate(1);
+    scenario.topics[0].partitions = 1;
+    scenario.producers.clear();
+    scenario.consumers.clear();
+    scenario.groups.clear();
+    scenario.teams.clear();
+    scenario.tables.clear();
+    scenario.admins.clear();
+    scenario.hostiles.clear();
+    scenario.explorers.clear();
 }
 
 /// A single node shows records with `acks=1` at once. One consumer fetches right after each acknowledgement.
@@ -59,8 +73,7 @@ fn fit_to_cluster(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         Operation::DeleteRecords,
     ];
     // Fewer voters might not survive the loss of a disk.
-    let loses_a_disk = scenario.world.damage
-        || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk(_) | Fault::LoseNode));
+    let loses_a_disk = may_lose_a_disk(scenario);
     operations.retain(|_| rng.chance(200_000));
     if !loses_a_disk && scenario.cluster.founders().len() > 1 && rng.coin() {
         operations.push(Operation::ChangeVoters);

@@ -13,7 +13,7 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
     let mut configs = BTreeMap::new();
     let mut set = |key: &str, value: u64| configs.insert(key.to_owned(), text(value));
-    set("log.retention.check.interval.ms", rng.magnitude(300, 5_000));
+    set("log.retention.check.interval.ms", rng.magnitude(200, 2_000));
     set("group.initial.rebalance.delay.ms", rng.below(300));
     set("group.min.session.timeout.ms", 100);
     set(
@@ -64,10 +64,10 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
 
 fn nodes(rng: &mut ChaCha8Rng, count: usize) -> Vec<Node> {
     let (first, founders, rest) = match rng.below(10) {
-        0..2 if count >= 5 && rng.coin() => (Role::Controller, 3, Role::Broker),
-        0..2 if count > 1 => (Role::Controller, 1, Role::Broker),
-        2 => (Role::Combined, 1, Role::Joiner),
-        3..5 => (Role::Combined, 1, Role::Broker),
+        0..3 if count >= 5 && rng.coin() => (Role::Controller, 3, Role::Broker),
+        0..3 if count > 1 => (Role::Controller, 1, Role::Broker),
+        3 => (Role::Combined, 1, Role::Joiner),
+        4 => (Role::Combined, 1, Role::Broker),
         5..8 => (Role::Combined, 3, Role::Broker),
         _ => (Role::Combined, count, Role::Broker),
     };

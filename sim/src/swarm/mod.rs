@@ -1,12 +1,19 @@
 //! Makes a scenario from a seed. Each kind of fault and of client is missing in many seeds, because
 //! one can hide the effects of another.
 //!
+//! It draws a cluster with plain clients and independent faults, and then adds some features.
+//!
 //! Most seeds are small: few partitions, clients and faults. A bug seldom needs more, and a small
 //! seed costs a fraction of a large one.
 
+pub(crate) mod chains;
+mod choices;
 mod clients;
 pub(crate) mod cluster;
 pub(crate) mod faults;
+mod features;
+mod limits;
+mod load;
 mod pipeline;
 mod queue;
 mod storage;
@@ -16,11 +23,14 @@ mod tiers;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
-use self::pipeline::Focus;
+pub(crate) use self::choices::Choices;
+use self::features::{COPY, Feature, GROUP, MIXED, PROTOCOLS, QUEUE, SECURE};
 pub use self::stories::Story;
-use crate::faults::kinds::{DiskFullForGood, PowerLoss, WallJump};
-use crate::faults::{Fault, Planned, Target};
+use crate::faults::kinds::PowerLoss;
 use crate::scenario::{Ending, Role, Scenario, WorldFaults};
+
+/// How many scenarios are drawn to find one with all required features.
+const TRIES_MAX: usize = 3_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Size {
@@ -49,15 +59,12 @@ pub struct Given {
     /// Let a disk misdirect writes in every seed that allows it.
     #[arg(long)]
     pub misdirect: bool,
-    /// Plan this chain of events in every seed.
+    /// Plan this chain of events in every seed, or add the features that lead to it.
     #[arg(long, value_name = "NAME", value_parser = stories::parser(), conflicts_with_all = ["nodes", "transactions", "queues", "misdirect", "secure"])]
     pub story: Option<&'static Story>,
     /// Run with authentication, ACLs and quotas in every seed that allows it.
     #[arg(long)]
     pub secure: bool,
-    /// Run with a bucket and tiered topics in every seed that allows it.
-    #[arg(long)]
-    pub tiered: bool,
 }
 
 /// Makes the scenario of a seed.
@@ -74,33 +81,75 @@ pub(crate) fn has_story(seed: u64) -> bool {
 /// Like [`draw`], with some choices made.
 #[must_use]
 pub fn draw_with(seed: u64, given: Given) -> Scenario {
-    let in_turn = stories::of_seed(seed).filter(|_| given == Given::default());
-    let mut scenario = match given.story.or(in_turn) {
-        Some(story) => story.draw(seed),
-        None => draw_at_random(seed, given),
-    };
-    if given.tiered && tiers::suits(&scenario) {
-        let rng = &mut Mixer::new(seed).with("scenario").with("tiers").stream();
-        tiers::add(rng, &mut scenario);
-        scenario.faults.sort_by_key(|planned| planned.at_ms);
-    }
-    scenario
+    Choices::from(given).draw(seed)
 }
 
-fn draw_at_random(seed: u64, given: Given) -> Scenario {
-    // Each part has its own random numbers, so that a change of one leaves the others as they are.
-    let stream = |part: &str| Mixer::new(seed).with("scenario").with(part).stream();
-    let rng = &mut stream("run");
-    let mut nodes = [1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)];
-    // Queues and the protocols by hand mostly try the rules of a coordinator, and one node has those.
-    if seed % 4 == 3 && stream("alone").chance(600_000) {
-        nodes = 1;
+/// Draws until a scenario can have the `required` features. Also returns those that it lacks in the end.
+fn draw_having(
+    seed: u64,
+    given: Given,
+    required: &[&'static str],
+) -> (Scenario, Vec<&'static str>) {
+    let all: Vec<_> = features::all().collect();
+    let others = &mut Mixer::new(seed).with("another try").stream();
+    let mut drawn = draw_at_random(seed, given, &all, required);
+    for _ in 0..TRIES_MAX {
+        if drawn.1.is_empty() {
+            break;
+        }
+        drawn = draw_at_random(others.word(), given, &all, required);
     }
-    let nodes = usize::from(given.nodes.unwrap_or(nodes));
-    let has_pipeline = given.transactions || ((seed % 8 == 7 || seed % 16 == 5) && !given.queues);
-    // A queue costs little on a single node.
-    let is_queue_due = seed % 8 == 3 || (nodes == 1 && stream("more queues").chance(150_000));
-    let has_queue = given.queues || (is_queue_due && !has_pipeline);
+    (drawn.0.seed, drawn.0.schedule) = (seed, seed);
+    drawn
+}
+
+/// Draws a scenario with some of the `features`. Also returns the `required` ones that do not suit it.
+fn draw_at_random(
+    seed: u64,
+    given: Given,
+    features: &[&Feature],
+    required: &[&'static str],
+) -> (Scenario, Vec<&'static str>) {
+    let drawn = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5];
+    let drawn = drawn[stream(seed, "nodes").index(drawn.len())];
+    let nodes = usize::from(given.nodes.unwrap_or(drawn));
+    let mut wanted = features.to_vec();
+    wanted.retain(|feature| match feature.name {
+        name if required.contains(&name) => true,
+        COPY if given.transactions => true,
+        QUEUE if given.queues => true,
+        SECURE if given.secure => true,
+        _ => feature.is_drawn(seed, nodes),
+    });
+    let wants = |name| wanted.iter().any(|it| it.name == name);
+    let has_coordinators = [COPY, GROUP, PROTOCOLS, QUEUE].into_iter().any(wants);
+    let mut scenario = draw_plain(seed, nodes, given, has_coordinators);
+    if has_coordinators {
+        scenario.cluster.begins_old = false;
+        if !wants(MIXED) {
+            clients::make_room(&mut scenario);
+        }
+    }
+    let mut missing = required.to_vec();
+    for feature in wanted {
+        if (feature.suits)(&scenario) {
+            (feature.add)(&mut stream(seed, feature.name), &mut scenario);
+            missing.retain(|name| *name != feature.name);
+        }
+    }
+    scenario.faults.sort_by_key(|planned| planned.at_ms);
+    (scenario, missing)
+}
+
+/// Each part has its own random numbers, so that a change of one leaves the others as they are.
+fn stream(seed: u64, part: &str) -> ChaCha8Rng {
+    Mixer::new(seed).with("scenario").with(part).stream()
+}
+
+/// Draws the cluster, the plain clients and the independent faults.
+fn draw_plain(seed: u64, nodes: usize, given: Given, has_coordinators: bool) -> Scenario {
+    let stream = |part| stream(seed, part);
+    let rng = &mut stream("run");
     let size = if rng.chance(40_000) {
         Size::Large
     } else {
@@ -108,7 +157,7 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
     };
     let cluster = cluster::draw(&mut stream("cluster"), nodes, size);
     // The pipeline and the queue end at damage that no copy makes up for, so they seldom get any.
-    let may_lose = !(has_pipeline || has_queue) || stream("loss").chance(150_000);
+    let may_lose = !has_coordinators || stream("loss").chance(150_000);
     let damage = (rng.chance(if nodes == 1 { 350_000 } else { 200_000 }) || given.misdirect)
         && ((nodes == 1 && may_lose) || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
@@ -149,27 +198,6 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
     if nodes == 1 && damage {
         expose_to_damage(rng, &mut scenario);
     }
-    if has_pipeline {
-        if nodes == 1 && !damage && rng.chance(25_000) {
-            fill_the_disk(rng, &mut scenario);
-        }
-        let focus = match seed % 8 {
-            _ if given.transactions => Focus::Copy,
-            7 => Focus::Protocols,
-            _ => Focus::Group,
-        };
-        pipeline::add(&mut stream("pipeline"), &mut scenario, focus);
-    }
-    if has_queue {
-        queue::add(&mut stream("queue"), &mut scenario);
-    }
-    // The checks of these two follow one wall clock and one disk.
-    if nodes == 1 && !scenario.groups.is_empty() && rng.chance(400_000) {
-        expire_offsets(rng, &mut scenario);
-    }
-    if nodes == 1 && !damage && !has_pipeline && !has_queue && rng.chance(25_000) {
-        fill_the_disk(rng, &mut scenario);
-    }
     let has_plain_brokers = scenario
         .cluster
         .nodes
@@ -180,15 +208,6 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
     } else if has_plain_brokers && !damage && stream("founding").chance(150_000) {
         scenario.ending = Ending::FoundedAgain;
     }
-    if !has_pipeline && !has_queue {
-        storage::add(&mut stream("storage"), &mut scenario);
-    }
-    storage::add_faults(&mut stream("storage faults"), &mut scenario);
-    // A prime, so that some of these seeds have transactions.
-    if given.secure || seed % 19 == 18 {
-        tenants::add(&mut stream("tenants"), &mut scenario);
-    }
-    scenario.faults.sort_by_key(|planned| planned.at_ms);
     scenario
 }
 
@@ -218,67 +237,6 @@ fn expose_to_damage(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
 }
 
-/// Offsets expire so soon that a clock jump is enough.
-fn expire_offsets(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    // Expired groups are deleted, and their generations start again.
-    scenario.teams.clear();
-    let minutes = rng.magnitude(1, 10);
-    let configs = &mut scenario.cluster.configs;
-    configs.insert("offsets.retention.minutes".to_owned(), text(minutes));
-    configs.insert(
-        "offsets.retention.check.interval.ms".to_owned(),
-        text(rng.magnitude(50, 2_000)),
-    );
-    for group in &mut scenario.groups {
-        // Only offsets of groups without members expire.
-        group.leave_ppm = group.leave_ppm.max(rng.magnitude(20_000, 300_000) as u32);
-    }
-    for _ in 0..1 + rng.below(4) {
-        let by_ms = (minutes * 60_000 * rng.between(30, 130) / 100) as i64;
-        scenario.faults.push(Planned {
-            on: Target::All,
-            at_ms: rng.below(scenario.storm_ms),
-            fault: WallJump { by_ms }.into(),
-        });
-    }
-
-    // The groups have no members then.
-    scenario.last_jump_ms = (minutes * 60_000 * rng.between(50, 120) / 100) as i64;
-}
-
-fn fill_the_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    // The disk stays full until something is deleted. So there must be enough small segments to
-    // delete, and no other fault may free space.
-    scenario.faults.retain(|planned| {
-        !matches!(
-            planned.fault,
-            Fault::DiskFull(_) | Fault::EmptyDisk(_) | Fault::ForeignDisk(_)
-        )
-    });
-    scenario.cluster.segment_bytes_max = rng.magnitude(20_000, 60_000) as u32;
-    scenario.storm_ms = scenario.storm_ms.max(5_000);
-    for topic in &mut scenario.topics {
-        topic.configs.remove("preallocate");
-        if rng.coin() {
-            topic
-                .configs
-                .insert("retention.bytes".to_owned(), text(100_000));
-        }
-    }
-    for producer in &mut scenario.producers {
-        producer.records = producer.records.max(rng.between(300, 600) as u32);
-        producer.value_bytes_max = rng.magnitude(10_000, 40_000);
-        producer.pause_ms_max = rng.magnitude(1, 10);
-    }
-    let at_ms = rng.below(scenario.storm_ms / 2);
-    let bytes_left = rng.magnitude(1, 200_000) - 1;
-    scenario.faults.push(Planned {
-        on: Target::All,
-        at_ms,
-        fault: DiskFullForGood { bytes_left }.into(),
-    });
-}
-
 pub(crate) fn text(value: impl ToString) -> String {
     value.to_string()
 }
@@ -286,6 +244,7 @@ pub(crate) fn text(value: impl ToString) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::Fault;
     use std::collections::BTreeSet;
 
     #[test]
@@ -319,16 +278,7 @@ mod tests {
             ..Given::default()
         };
         let faults = (0..5_000).flat_map(|seed| draw_with(seed, given).faults);
-        let mut names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
-        // Only a story plans these.
-        names.extend([
-            "damaged-epoch",
-            "damaged-replay",
-            "lose-journal",
-            "lost-names",
-            "misplaced-state",
-            "slow-links",
-        ]);
+        let names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
         assert_eq!(names, Fault::NAMES.iter().copied().collect());
     }
 

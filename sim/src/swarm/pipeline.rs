@@ -1,4 +1,4 @@
-//! Gives a scenario the pipeline of transactions and groups, in the place of its other clients.
+//! Gives a scenario the pipeline of transactions and groups.
 
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
@@ -24,13 +24,17 @@ pub(super) enum Focus {
 
 pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
     let by_hand = focus == Focus::Protocols;
+    // An earlier feature may have added a group.
+    let group = scenario.pipeline.take().and_then(|it| it.group);
+    let is_alone = scenario.cluster.nodes.len() == 1;
     let pipeline = Pipeline {
         partitions: (1 + rng.below(3) as i32).max(1 + i32::from(by_hand)),
         writers: 1 + u32::from(rng.chance(300_000)),
-        straggler: rng.chance(400_000) || by_hand,
-        sentry: by_hand,
-        bookkeeper: by_hand,
-        puppeteer: by_hand,
+        straggler: rng.chance(if by_hand { 800_000 } else { 400_000 }),
+        sentry: by_hand && rng.chance(600_000),
+        bookkeeper: by_hand && rng.chance(700_000),
+        // Its many steps try the rules of one coordinator.
+        puppeteer: by_hand && rng.chance(if is_alone { 800_000 } else { 100_000 }),
         purger: false,
         wanderer: false,
         version_1: rng.chance(if by_hand { 300_000 } else { 200_000 }),
@@ -41,10 +45,9 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
         table_retention_ms: rng
             .chance(400_000)
             .then(|| [0, 0, 500, YEAR_MS][rng.index(4)]),
-        group: (!by_hand).then(|| members(rng, focus)),
+        group: (!by_hand).then(|| members(rng, focus)).or(group),
     };
     scenario.world.buggify |= by_hand;
-    make_room(scenario);
     aim_faults(rng, scenario, &TARGETS);
     configure(rng, scenario, &pipeline);
     if scenario.cluster.nodes.len() > 1 {
@@ -72,24 +75,6 @@ fn members(rng: &mut ChaCha8Rng, focus: Focus) -> Members {
     }
 }
 
-pub(super) fn make_room(scenario: &mut Scenario) {
-    scenario.topics.truncate(1);
-    scenario.topics[0].partitions = 1;
-    // One producer fills the disk with records that can be deleted.
-    scenario
-        .producers
-        .truncate(crate::cluster::has_full_disk(scenario).into());
-    scenario.producers.iter_mut().for_each(|it| it.topic = 0);
-    scenario.consumers.clear();
-    scenario.groups.clear();
-    scenario.teams.clear();
-    scenario.tables.clear();
-    scenario.admins.clear();
-    scenario.hostiles.clear();
-    scenario.explorers.clear();
-    scenario.cluster.begins_old = false;
-}
-
 pub(super) fn aim_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario, targets: &[&str]) {
     for planned in &mut scenario.faults {
         if let Fault::NoSpaceIn(NoSpaceIn { topic }) = &mut planned.fault
@@ -101,6 +86,8 @@ pub(super) fn aim_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario, targets:
 }
 
 fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline) {
+    let has_other_groups =
+        pipeline.group.is_some() || !(scenario.groups.is_empty() && scenario.teams.is_empty());
     let cluster = &mut scenario.cluster;
     let (replicas, min_isr) = (cluster.replicas() as u64, cluster.min_isr() as u64);
     let mut set = |key: &str, value: u64| cluster.configs.insert(key.to_owned(), text(value));
@@ -128,7 +115,8 @@ fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline)
     }
     if pipeline.puppeteer {
         set("group.initial.rebalance.delay.ms", 0);
-        set("group.max.size", [2, 9, 9][rng.index(3)]);
+        let is_small = rng.below(3) == 0 && !has_other_groups;
+        set("group.max.size", if is_small { 2 } else { 9 });
     }
     // The logs of the coordinators are compacted, too.
     if pipeline.table_retention_ms.is_some() || rng.chance(300_000) {

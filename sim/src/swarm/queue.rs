@@ -1,9 +1,9 @@
-//! Gives a scenario a share group, in the place of its other clients.
+//! Gives a scenario a share group.
 
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::pipeline::{aim_faults, disturb_coordinators, lose_a_moment, make_room};
+use super::pipeline::{aim_faults, disturb_coordinators, lose_a_moment};
 use super::storage::stall_an_append;
 use super::text;
 use crate::faults::kinds::PowerLoss;
@@ -37,13 +37,12 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         grows: rng.chance(if latest { 800_000 } else { 200_000 }),
         reset: rng.chance(400_000).then(|| resets[rng.index(resets.len())]),
         pause_ms_max: rng.magnitude(100, 500),
-        work_ms_max: 0,
+        work_ms_max: [0, 0, 0, 0, 1_500][rng.index(5)],
         mischief_ppm: rng.magnitude(150_000, 600_000) as u32,
     };
-    make_room(scenario);
     // Several locks must end, one after the other.
     scenario.storm_ms = scenario.storm_ms.max(4_000);
-    if rng.chance(400_000) {
+    if rng.chance(200_000) {
         // Most rules of a queue show only while one leader works for some seconds.
         scenario.faults.retain(|_| rng.chance(200_000));
         (scenario.world.network, scenario.world.disk_slow) = (false, false);

@@ -3,30 +3,59 @@
 use storage::names::JOURNAL_PREFIX;
 use world::seed::{ChaCha8Rng, Draw};
 
-use crate::cluster::has_full_disk;
+use super::text;
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
 use crate::faults::kinds::{
-    AfterSync, DamagedFile, FailSync, Kill, LostSectors, NoSpace, NoSpaceIn, PowerLoss, StallDisk,
+    AfterSync, DamagedFile, DiskFullForGood, FailSync, Kill, LostSectors, NoSpace, NoSpaceIn,
+    PowerLoss, StallDisk,
 };
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Admin, Operation, Operator, Scenario};
 
-/// Gives some scenarios busy logs, and many faults in the middle of their work. Most of them have a single
-/// node, where a crash costs little.
-pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    let is_alone = scenario.cluster.nodes.len() == 1;
-    if is_alone && scenario.seed % 5 < 3 && !has_full_disk(scenario) {
-        keep_logs_busy(rng, scenario);
-        for _ in 0..rng.between(4, 12) {
-            ambush_a_write(rng, scenario);
-        }
+/// Gives a single node busy logs, and many faults in the middle of their work. A crash costs little there.
+pub(super) fn disturb_writes(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    keep_logs_busy(rng, scenario);
+    for _ in 0..rng.between(4, 12) {
+        ambush_a_write(rng, scenario);
+    }
+    if rng.coin() {
+        // Appends pile up behind the write that fails.
+        let topic = "load".to_owned();
+        stall_an_append(rng, scenario, NoSpaceIn { topic }.into());
+    }
+}
+
+pub(super) fn fill_the_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // The disk stays full until something is deleted. So there must be enough small segments to
+    // delete, and no other fault may free space.
+    scenario.faults.retain(|planned| {
+        !matches!(
+            planned.fault,
+            Fault::DiskFull(_) | Fault::EmptyDisk(_) | Fault::ForeignDisk(_)
+        )
+    });
+    scenario.cluster.segment_bytes_max = rng.magnitude(20_000, 60_000) as u32;
+    scenario.storm_ms = scenario.storm_ms.max(5_000);
+    for topic in &mut scenario.topics {
+        topic.configs.remove("preallocate");
         if rng.coin() {
-            // Appends pile up behind the write that fails.
-            let topic = "load".to_owned();
-            stall_an_append(rng, scenario, NoSpaceIn { topic }.into());
+            topic
+                .configs
+                .insert("retention.bytes".to_owned(), text(100_000));
         }
-    } else if !is_alone && rng.chance(80_000) {
-        move_replicas(rng, scenario);
+    }
+    for producer in &mut scenario.producers {
+        producer.records = producer.records.max(rng.between(300, 600) as u32);
+        producer.value_bytes_max = rng.magnitude(10_000, 40_000);
+        producer.pause_ms_max = rng.magnitude(1, 10);
+    }
+    let mut at_ms = rng.below(scenario.storm_ms / 2);
+    // The second takes the space that the node has freed from its reserve.
+    for bytes_max in [200_000, 1_000].into_iter().take(1 + rng.index(2)) {
+        let bytes_left = rng.magnitude(1, bytes_max) - 1;
+        let (on, fault) = (Target::All, DiskFullForGood { bytes_left }.into());
+        scenario.faults.push(Planned { at_ms, on, fault });
+        at_ms += rng.between(15, 35);
     }
 }
 
@@ -132,7 +161,7 @@ fn ambush_a_write(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 }
 
 /// Replicas leave nodes and return, and nodes crash while their new logs are young.
-fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+pub(super) fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // The journal remembers the earlier logs.
     scenario.cluster.journal_bytes = 1 << 20;
     operate(rng, scenario, Operation::Reassign);

@@ -8,12 +8,13 @@ use crate::faults::Fault;
 use crate::scenario::Scenario;
 use crate::workloads::tenants::Tenants;
 
-pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    // The oracle needs all committed metadata, and the users need room for theirs.
+/// The oracle needs all committed metadata, and the users need room for theirs.
+pub(super) fn suits(scenario: &Scenario) -> bool {
     let may_lose_metadata = scenario.world.damage && !scenario.cluster.survives_a_disk();
-    if may_lose_metadata || has_full_disk(scenario) {
-        return;
-    }
+    !may_lose_metadata && !has_full_disk(scenario)
+}
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // A borrowed disk has other users, old nodes have none, and explorers cannot log in.
     scenario
         .faults
@@ -24,9 +25,9 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     configs.insert("quota.window.num".to_owned(), text(1 + rng.below(2)));
     scenario.tenants = Some(Tenants {
         nodes_use_scram: rng.coin(),
-        session_ms: rng.chance(700_000).then(|| rng.magnitude(1_500, 10_000)),
-        pause_ms_max: rng.magnitude(50, 600),
-        bytes_per_second: rng.magnitude(2_000, 20_000),
+        session_ms: rng.chance(700_000).then(|| rng.magnitude(1_500, 5_000)),
+        pause_ms_max: rng.magnitude(30, 400),
+        bytes_per_second: rng.magnitude(400, 10_000),
         load_bytes_per_second: rng.magnitude(200_000, 2_000_000),
     });
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::faults::files;
 use crate::faults::kind::{Kind, Strike};
+use crate::swarm::faults::{Class, Planner, down};
 
 /// The node loses power, and all unsynced writes reach the disk. While it is down, a bit flips in the
 /// leader epoch of a batch that was never synced.
@@ -19,6 +20,14 @@ pub struct DamagedEpoch {
 impl Kind for DamagedEpoch {
     const NAME: &str = "damaged-epoch";
     const KEEPS_DATA: bool = false;
+
+    fn draw(plan: &mut Planner<'_>) {
+        if !plan.is_cluster() {
+            plan.add(Class::Damage, 30, 1, |rng| DamagedEpoch {
+                down_ms: down(rng),
+            });
+        }
+    }
 
     fn apply(&self, strike: &mut Strike<'_>) {
         strike.damage(

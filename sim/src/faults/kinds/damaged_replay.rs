@@ -3,9 +3,11 @@
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
+use world::seed::Draw;
 
 use crate::faults::files;
 use crate::faults::kind::{Kind, Strike};
+use crate::swarm::faults::{Class, Planner, down};
 
 /// The node crashes. While it is down, a log loses its snapshots of producers, and a closed segment
 /// is damaged.
@@ -21,6 +23,15 @@ pub struct DamagedReplay {
 impl Kind for DamagedReplay {
     const NAME: &str = "damaged-replay";
     const KEEPS_DATA: bool = false;
+
+    fn draw(plan: &mut Planner<'_>) {
+        if !plan.is_cluster() {
+            plan.add(Class::Damage, 40, 1, |rng| DamagedReplay {
+                unreadable: rng.chance(700_000),
+                down_ms: down(rng),
+            });
+        }
+    }
 
     fn apply(&self, strike: &mut Strike<'_>) {
         strike.damage(

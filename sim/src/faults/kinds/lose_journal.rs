@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::faults::ambush::FileKind;
 use crate::faults::kind::{Kind, Strike};
+use crate::swarm::faults::{Class, Planner, down};
 
 /// The node is killed, and its journals vanish while it is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,14 @@ pub struct LoseJournal {
 impl Kind for LoseJournal {
     const NAME: &str = "lose-journal";
     const KEEPS_DATA: bool = false;
+
+    fn draw(plan: &mut Planner<'_>) {
+        if !plan.is_cluster() && plan.cluster.journal_bytes > 0 {
+            plan.add(Class::Damage, 30, 1, |rng| LoseJournal {
+                down_ms: down(rng),
+            });
+        }
+    }
 
     fn apply(&self, strike: &mut Strike<'_>) {
         strike.each_node(|world, site, server| {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use world::Piece;
 
 use crate::faults::kind::{Kind, Strike};
+use crate::swarm::faults::{Class, Planner, down};
 
 /// The node loses power, and all unsynced writes reach the disk, but no unsynced change of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,12 @@ pub struct LostNames {
 impl Kind for LostNames {
     const NAME: &str = "lost-names";
     const KEEPS_DATA: bool = true;
+
+    fn draw(plan: &mut Planner<'_>) {
+        plan.add(Class::Processes, 10, 2, |rng| LostNames {
+            down_ms: down(rng),
+        });
+    }
 
     fn apply(&self, strike: &mut Strike<'_>) {
         strike.each_process(|world, site, server| {

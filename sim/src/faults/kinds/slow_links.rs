@@ -3,8 +3,10 @@
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
+use world::seed::Draw;
 
-use crate::faults::kind::{Kind, Strike};
+use crate::faults::kind::{Aim, Kind, Strike};
+use crate::swarm::faults::{Class, Planner};
 
 /// The links among the nodes that are hit have little bandwidth, until the storm ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +19,13 @@ pub struct SlowLinks {
 impl Kind for SlowLinks {
     const NAME: &str = "slow-links";
     const KEEPS_DATA: bool = true;
+    const AIM: Aim = Aim::All;
+
+    fn draw(plan: &mut Planner<'_>) {
+        plan.add(Class::Links, 8, 1, |rng| SlowLinks {
+            bytes_per_second: rng.magnitude(10_000, 200_000),
+        });
+    }
 
     fn apply(&self, strike: &mut Strike<'_>) {
         for from in strike.hit {

@@ -12,7 +12,8 @@ use crate::faults::kinds::{
 };
 use crate::faults::{Direction, Fault, Target};
 use crate::scenario::{Operation, Role, Scenario, Team};
-use crate::swarm::pipeline::{self, Focus, make_room};
+use crate::swarm::clients::make_room;
+use crate::swarm::pipeline::{self, Focus};
 use crate::swarm::{queue, text};
 use crate::workloads::pipeline::Pipeline;
 use crate::workloads::queue::Queue;
@@ -365,22 +366,25 @@ fn delay_share_state(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 fn add_transactions<'a>(rng: &mut ChaCha8Rng, scenario: &'a mut Scenario) -> &'a mut Pipeline {
     calm_down(scenario);
     scenario.storm_ms = 6_000;
+    make_room(scenario);
     pipeline::add(rng, scenario, Focus::Protocols);
     calm_down(scenario);
     let pipeline = scenario.pipeline.as_mut().expect("it was added");
     (pipeline.writers, pipeline.table_retention_ms) = (1, None);
     (pipeline.puppeteer, pipeline.sentry) = (false, false);
+    (pipeline.straggler, pipeline.bookkeeper) = (true, true);
     pipeline
 }
 
 /// A queue that gets tasks faster than its workers finish them.
 fn add_queue<'a>(rng: &mut ChaCha8Rng, scenario: &'a mut Scenario, storm_ms: u64) -> &'a mut Queue {
     calm_down(scenario);
+    make_room(scenario);
     queue::add(rng, scenario);
     calm_down(scenario);
     (scenario.storm_ms, scenario.world.scheduling) = (storm_ms, false);
     let queue = scenario.queue.as_mut().expect("it was added");
-    queue.pause_ms_max = rng.between(100, 400);
+    (queue.pause_ms_max, queue.work_ms_max) = (rng.between(100, 400), 0);
     queue
 }
 

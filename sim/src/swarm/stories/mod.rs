@@ -13,6 +13,7 @@ mod steps;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
+use super::features::BASICS;
 use super::{Given, draw_at_random};
 use crate::scenario::Scenario;
 
@@ -57,7 +58,6 @@ pub(super) fn parser() -> impl TypedValueParser<Value = &'static Story> {
 
 /// The story that this seed tells in the general swarm, if any.
 pub(super) fn of_seed(seed: u64) -> Option<&'static Story> {
-    // The odd seeds have the transactions and most of the queues.
     let turn = (seed % 6 == 4).then_some(seed / 6)?;
     all().nth((turn % all().count() as u64) as usize)
 }
@@ -69,8 +69,9 @@ impl Story {
             nodes: Some(self.nodes),
             ..Given::default()
         };
+        let basics: Vec<_> = BASICS.iter().collect();
         let mut scenario = (0..100_000)
-            .map(|_| draw_at_random(rng.below(u64::MAX), given))
+            .map(|_| draw_at_random(rng.below(u64::MAX), given, &basics, &[]).0)
             .find(self.suits)
             .expect("some scenarios suit each story");
         (scenario.seed, scenario.schedule) = (seed, seed);
