@@ -189,11 +189,12 @@ pub(crate) fn run_chosen(
         let mut failed = Failed::new(&scenario, &shrunk);
         let saved = campaign.failures.as_ref().map(|dir| {
             let file = failed.write_in(dir, &format!("{seed:#x}"), &shrunk.scenario)?;
-            failed.save(&shrunk.scenario, &file)
+            failed.save_explained(&shrunk.scenario, &file)
         });
         after_seed(Some(&match saved {
             Some(Err(error)) => format!("{failed}not saved: {error}\n"),
-            _ => failed.to_string(),
+            Some(Ok(history)) => failed.report(&history),
+            None => failed.to_string(),
         }));
         report.failed.push(failed);
     }

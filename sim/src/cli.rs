@@ -376,6 +376,8 @@ enum Own {
     Gate(Gate),
     /// Run the micro-benchmarks, and print their CPU time. `cargo xtask bench` counts their instructions.
     Bench(Bench),
+    /// Plant bugs, and count the explanations that show the faulty step. This needs the feature `mutants`.
+    Screens(crate::view::trial::Screens),
 }
 
 impl Alone {
@@ -419,6 +421,7 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
             }
         }),
         Own::Gate(args) => gate::gate(args).map(|(text, is_good)| (text, u8::from(!is_good))),
+        Own::Screens(args) => crate::view::trial::run(args).map(|text| (text, 0)),
         Own::Bench(args) => Ok((bench::run(args, alone.output == Output::Json), 0)),
     });
     match result {
@@ -524,13 +527,14 @@ fn check_page(page: &Path, scenario: &Path) -> Result<(), SimError> {
 
 fn view(args: &View) -> Result<Done, SimError> {
     (args.page.iter()).try_for_each(|page| check_page(page, &args.file))?;
-    let view = crate::view::View::of(&read_scenario(&args.file)?, &args.file);
+    let explained = crate::view::Explained::of(&read_scenario(&args.file)?, &args.file);
+    let view = explained.view();
     let failure = (view.violation.as_ref()).map(|it| broken(it, view.recording.in_words(it)));
     let events = view.recording.entries.len();
     let text = match &args.page {
-        None => view.text(args.all),
+        None => explained.text(args.all),
         Some(page) => {
-            write(page, &view.page())?;
+            write(page, &explained.page())?;
             let verdict = failure
                 .as_ref()
                 .map_or("passed".to_owned(), |it| format!("FAIL {it}"));
@@ -560,7 +564,8 @@ fn shrink(args: &Shrink) -> Result<Done, SimError> {
     };
     let shrunk = crate::shrink::shrink(&scenario, &failure, args.effort, &|| false);
     let mut failed = Failed::new(&scenario, &shrunk);
-    failed.save(&shrunk.scenario, &args.to)?;
+    let history = failed.save_explained(&shrunk.scenario, &args.to)?;
+    let _ = write!(io::stderr(), "{}", escape_controls(&history));
     Ok(Done::Shrink(Some(Box::new(failed))))
 }
 

@@ -11,7 +11,7 @@ use crate::oracles::{NO_PANIC, Violation, name_of};
 use crate::recording::plain;
 use crate::scenario::{Ending, Role, Scenario};
 use crate::shrink::{Gain, Shrunk, Size};
-use crate::view::View;
+use crate::view::Explained;
 
 /// So many words of a violation tell its kind.
 const KIND_WORDS: usize = 10;
@@ -102,17 +102,30 @@ impl Failed {
     /// # Errors
     /// A file cannot be written.
     pub fn save(&mut self, scenario: &Scenario, file: &Path) -> Result<(), SimError> {
+        self.save_explained(scenario, file).map(drop)
+    }
+
+    /// The same. Returns the history of the violation's subject.
+    pub(crate) fn save_explained(
+        &mut self,
+        scenario: &Scenario,
+        file: &Path,
+    ) -> Result<String, SimError> {
         write(file, &self.text(scenario))?;
         self.file = Some(file.display().to_string());
         let page = file.with_extension("html");
-        write(&page, &View::of(scenario, file).page())?;
+        let explained = Explained::of(scenario, file);
+        write(&page, &explained.page())?;
         self.page = Some(page.display().to_string());
-        Ok(())
+        Ok(explained.history())
     }
-}
 
-impl fmt::Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// The report, with the history of the violation's subject.
+    pub(crate) fn report(&self, history: &str) -> String {
+        fmt::from_fn(|f| self.write_report(f, history)).to_string()
+    }
+
+    fn write_report(&self, f: &mut fmt::Formatter<'_>, history: &str) -> fmt::Result {
         let Failed {
             seed,
             invariant,
@@ -133,6 +146,7 @@ impl fmt::Display for Failed {
         for (number, fault) in self.faults.iter().enumerate() {
             writeln!(f, "{:>4}  {fault}", number + 1)?;
         }
+        f.write_str(history)?;
         if let Some(file) = &self.file {
             writeln!(f, "view:   {} view {file}", program())?;
             writeln!(f, "replay: {} replay {file}", program())?;
@@ -141,6 +155,12 @@ impl fmt::Display for Failed {
             writeln!(f, "open:   {page}")?;
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_report(f, "")
     }
 }
 

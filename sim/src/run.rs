@@ -19,7 +19,7 @@ use crate::oracles::bucket::Tiers;
 use crate::oracles::elections::deposed_max;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
 use crate::panics::{self, Uncaught};
-use crate::recording::{Recorder, Recording};
+use crate::recording::{Evidence, Recorder, Recording};
 use crate::scenario::{Ending, Role, Scenario};
 use crate::workloads::start::{add_auditor, add_clients};
 
@@ -95,15 +95,34 @@ pub(crate) fn run_impatiently(scenario: &Scenario) -> Outcome {
 /// Runs a scenario, and writes down what happens. The run is the same as without that.
 #[must_use]
 pub fn record(scenario: &Scenario) -> (Outcome, Recording) {
+    let (outcome, recording, _) = record_with(scenario, Recorder::start);
+    (outcome, recording)
+}
+
+/// Runs a scenario, and shows each event to `listener`.
+pub(crate) fn run_listened(
+    scenario: &Scenario,
+    listener: impl FnMut(world::listen::Heard<'_>) + Send + 'static,
+) -> Outcome {
+    let mut world = new_world(scenario, TraceOptions::default());
+    world.listen(listener);
+    run(world, scenario, &History::default()).0
+}
+
+pub(crate) fn record_with(
+    scenario: &Scenario,
+    start: fn(&mut World) -> Recorder,
+) -> (Outcome, Recording, Evidence) {
     let (mut world, history) = (
         new_world(scenario, TraceOptions::default()),
         History::default(),
     );
-    let recorder = Recorder::start(&mut world);
+    let recorder = start(&mut world);
     let (outcome, world) = run(world, scenario, &history);
+    let evidence = Recorder::take_evidence();
     let mut recording = recorder.finish(&world, outcome.failure.is_some());
     recording.topics = topic_names(&history);
-    (outcome, recording)
+    (outcome, recording, evidence)
 }
 
 pub(crate) fn topic_names(history: &History) -> BTreeMap<types::Uuid, String> {
@@ -268,6 +287,7 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
         history.recovering().is_empty()
     })?;
     let (waiting, down) = (history.recovering(), site.not_serving());
+    let about = history.about_waiting_clients();
     liveness::judge(
         "V5",
         &waiting,
@@ -275,6 +295,7 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
         &down,
         &mut history.lock().judge,
     );
+    drop(about);
     verdict(history)?;
     finish(world, scenario, &site)?;
     await_deletions(world, &site, "V14", files::leftovers)?;
@@ -449,6 +470,7 @@ fn finish(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Fai
         }
         return Ok(());
     }
+    let _about = history.about_waiting_clients();
     let because = history.unfinished_because();
     let down = site.not_serving();
     liveness::judge("V1", &because, bound_ms, &down, &mut history.lock().judge);

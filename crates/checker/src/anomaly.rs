@@ -15,6 +15,18 @@ pub struct Anomaly {
     pub examples: Vec<String>,
 }
 
+/// What the first example of an anomaly is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Subject {
+    /// The key, which names a partition.
+    pub key: String,
+    /// The offset of the record, if the anomaly has one and it is known.
+    pub offset: Option<i64>,
+    /// The group, if the anomaly has one.
+    pub group: Option<String>,
+}
+
 macro_rules! kinds {
     ($($is_error:literal => { $($kind:ident $name:literal $about:literal,)* })*) => {
         /// A kind of anomaly. Causes come before their effects.
@@ -89,11 +101,28 @@ kinds! {
 }
 
 #[derive(Default)]
-pub(crate) struct Found(BTreeMap<Kind, Anomaly>);
+pub(crate) struct Found {
+    anomalies: BTreeMap<Kind, Anomaly>,
+    pub subjects: BTreeMap<Kind, Subject>,
+}
 
 impl Found {
+    pub fn add_about(
+        &mut self,
+        kind: Kind,
+        (key, offset, group): (&str, Option<i64>, Option<&str>),
+        example: impl FnOnce() -> String,
+    ) {
+        self.subjects.entry(kind).or_insert_with(|| Subject {
+            key: key.to_owned(),
+            offset,
+            group: group.map(str::to_owned),
+        });
+        self.add(kind, example);
+    }
+
     pub fn add(&mut self, kind: Kind, example: impl FnOnce() -> String) {
-        let anomaly = self.0.entry(kind).or_insert(Anomaly {
+        let anomaly = self.anomalies.entry(kind).or_insert(Anomaly {
             kind,
             count: 0,
             examples: Vec::new(),
@@ -105,6 +134,6 @@ impl Found {
     }
 
     pub fn into_anomalies(self) -> Vec<Anomaly> {
-        self.0.into_values().collect()
+        self.anomalies.into_values().collect()
     }
 }

@@ -27,7 +27,7 @@ mod checks;
 mod graph;
 mod logs;
 
-pub use anomaly::{Anomaly, Kind};
+pub use anomaly::{Anomaly, Kind, Subject};
 pub use event::{Bound, Event, Step, Type};
 pub use history::{History, Malformed};
 
@@ -38,10 +38,20 @@ pub use history::{History, Malformed};
 /// # Errors
 /// A value was sent to a key twice, so its reads cannot be told apart.
 pub fn check(history: &History) -> Result<Vec<Anomaly>, Malformed> {
+    Ok(find(history)?.into_anomalies())
+}
+
+/// The subject of the first anomaly of a kind. A cycle has none.
+#[must_use]
+pub fn subject_of(history: &History, kind: Kind) -> Option<Subject> {
+    find(history).ok()?.subjects.remove(&kind)
+}
+
+fn find(history: &History) -> Result<anomaly::Found, Malformed> {
     let logs = logs::Logs::of(history)?;
     let mut found = anomaly::Found::default();
     for check in checks::ALL {
         check(&logs, &mut found);
     }
-    Ok(found.into_anomalies())
+    Ok(found)
 }

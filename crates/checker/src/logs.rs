@@ -66,6 +66,10 @@ impl<'a> Logs<'a> {
         self.keys.get(key)?.values.get(&value)
     }
 
+    pub fn offset(&self, key: &str, value: u64) -> Option<i64> {
+        self.value(key, value)?.offsets.last().copied()
+    }
+
     pub fn writer(&self, key: &str, value: u64) -> Option<usize> {
         self.value(key, value)?.writer
     }

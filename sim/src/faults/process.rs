@@ -113,7 +113,9 @@ async fn run(
         config.features = broker::FEATURES;
     }
     let has_own_disk = lock(&state).disk_in == DiskIn::Own;
-    config.cluster.objects = history.bucket().map(|it| it.store(&env).into());
+    config.cluster.objects = history
+        .bucket()
+        .map(|it| crate::recording::watched(it.store(&env)).into());
     config.observer = Some(Arc::new(Steps::new(&history, id, has_own_disk)));
     let process = Process {
         schemas: validators.map(|make| make(&env)),

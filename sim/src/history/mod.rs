@@ -358,6 +358,16 @@ impl History {
             .collect()
     }
 
+    /// Names the clients that wait for the recovery as subjects, or else all that are late.
+    pub(crate) fn about_waiting_clients(&self) -> Vec<crate::oracles::about::Guard> {
+        let (late, inner) = (self.late(), self.lock());
+        let waits = |it: &&String| inner.recovering.is_empty() || inner.recovering.contains(*it);
+        let waiting = late.iter().filter(waits);
+        waiting
+            .map(|it| crate::oracles::about::client(it))
+            .collect()
+    }
+
     /// Sets the last error of a client.
     pub fn met(&self, client: &str, error: &dyn std::fmt::Display) {
         if let Some(last) = self.lock().unfinished.get_mut(client) {

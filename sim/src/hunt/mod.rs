@@ -265,11 +265,13 @@ impl Hunter<'_> {
             self.is_over()
         });
         let mut failed = Failed::new(scenario, &shrunk);
-        let saved = failed.save(&shrunk.scenario, &file);
+        let saved = failed.save_explained(&shrunk.scenario, &file);
         let mut shared = self.shared();
-        shared.progress.print(&failed.to_string());
+        shared
+            .progress
+            .print(&failed.report(saved.as_deref().unwrap_or_default()));
         (shared.state.findings.entry(kind)).and_modify(|it| it.first = failed);
-        saved.and_then(|()| shared.state.save(&self.args.failures))
+        saved.and_then(|_| shared.state.save(&self.args.failures))
     }
 
     fn report(&self) -> Result<(), SimError> {

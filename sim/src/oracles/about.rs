@@ -7,7 +7,7 @@
 //!
 //! A violation is about every subject whose guard is alive, the innermost first. A guard can also
 //! be made inside the closure with the detail. That is the place for it in an `async` function,
-//! because a guard must not live across an `await`. Only a recorded run keeps subjects.
+//! because a guard must not live across an `await`. Only the run that repeats a failure keeps subjects.
 
 use std::marker::PhantomData;
 

@@ -124,6 +124,13 @@ impl Journal {
                 .find(|it| it.kind == *kind)
                 .map(|it| it.examples[0].as_str());
             judge.check(invariant_of(*kind), example.is_none(), || {
+                let _about = checker::subject_of(&self.history, *kind).map(|it| {
+                    let place = match it.offset {
+                        Some(offset) => about::record(it.key.as_str(), offset),
+                        None => about::partition(it.key.as_str()),
+                    };
+                    (place, it.group.map(|id| about::group(&id)))
+                });
                 format!("{}: {}", kind.name(), example.unwrap_or_default())
             });
         }

@@ -6,6 +6,8 @@
 
 mod batches;
 mod disks;
+mod evidence;
+mod fields;
 mod logs;
 mod messages;
 mod replicas;
@@ -22,11 +24,15 @@ use world::{Event, Stop, World};
 
 pub use self::disks::DiskCall;
 use self::disks::Disks;
+use self::evidence::EVIDENCE;
+pub(crate) use self::evidence::{
+    Evidence, STORAGE, enter_subject, leave_subject, note_file, watched,
+};
+pub(crate) use self::fields::Value;
 use self::messages::Connections;
 pub use self::messages::Message;
 pub use self::replicas::{Replica, Replicas};
-pub(crate) use self::text::plain;
-use crate::oracles::about::Subject;
+pub(crate) use self::text::{offsets_in_words, plain};
 
 /// A recorded run.
 #[derive(Debug, Default)]
@@ -93,18 +99,6 @@ struct Tape {
     entries: Vec<Entry>,
     connections: Connections,
     disks: Disks,
-    /// The subjects of the current check, the innermost last. A violation freezes them.
-    subjects: Vec<Subject>,
-    verdict: Verdict,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
-    #[default]
-    Open,
-    /// A check is writing the detail of the first violation, and can still name subjects.
-    Described,
-    Given,
 }
 
 thread_local! {
@@ -125,33 +119,10 @@ pub(crate) fn note(at_ns: u64, machine: Option<usize>, what: impl FnOnce() -> Wh
     }
 }
 
-/// Makes a subject the innermost one. Returns whether the run on this thread is recorded.
-pub(crate) fn enter_subject(subject: impl FnOnce() -> Subject) -> bool {
-    let entered = TAPE.with_borrow_mut(|tape| {
-        let tape = tape.as_mut().filter(|it| it.verdict != Verdict::Given)?;
-        tape.subjects.push(subject());
-        Some(())
-    });
-    entered.is_some()
-}
-
-/// Ends the innermost subject, unless a violation is about it.
-pub(crate) fn leave_subject() {
-    TAPE.with_borrow_mut(|tape| {
-        let tape = tape.as_mut().filter(|it| it.verdict == Verdict::Open)?;
-        tape.subjects.pop()
-    });
-}
-
 /// Marks the moment of a violation, and keeps its subjects. One that is found between polls
 /// belongs at the end.
 pub(crate) fn note_violation(detail: impl FnOnce() -> String) -> String {
-    let advance = |to: Verdict| {
-        TAPE.with_borrow_mut(|tape| tape.as_mut().map(|it| it.verdict = it.verdict.max(to)))
-    };
-    advance(Verdict::Described);
-    let detail = detail();
-    advance(Verdict::Given);
+    let detail = evidence::freeze_subjects(detail);
     if let Some((at_ns, machine)) = world::trace::current_poll() {
         note(at_ns, Some(machine), || What::Violation);
     }
@@ -172,6 +143,17 @@ impl Recorder {
         Recorder {
             _logs: tracing::subscriber::set_default(logs::Lines),
         }
+    }
+
+    /// Also collects the evidence for an explanation.
+    pub(crate) fn start_with_evidence(world: &mut World) -> Recorder {
+        EVIDENCE.set(Some(Evidence::default()));
+        Recorder::start(world)
+    }
+
+    /// Ends the collection of evidence.
+    pub(crate) fn take_evidence() -> Evidence {
+        EVIDENCE.take().unwrap_or_default()
     }
 
     /// If the run has failed, the recording ends with the violation.
@@ -203,6 +185,7 @@ impl Recorder {
 impl Drop for Recorder {
     fn drop(&mut self) {
         TAPE.set(None);
+        EVIDENCE.set(None);
     }
 }
 
@@ -215,6 +198,7 @@ impl Tape {
             Event::Struck { kind } => What::Effect(kind),
             Event::WallJumped { by_ms } => What::ClockJump(by_ms),
             Event::DiskCall { .. } | Event::DiskDone { .. } => {
+                heard.bytes.into_iter().for_each(evidence::note_write);
                 return self.disks.hear(heard, &mut self.entries);
             }
             Event::Fault { kind, a, .. } => match kind {

@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 
 use env::Seen;
-use types::{ErrorCode, Uuid};
+use types::Uuid;
 use world::Stop;
 
-use super::{DiskCall, Recording, What};
+use super::fields::take;
+use super::{DiskCall, Recording, Value, What};
 use crate::oracles::{INVARIANTS, NO_PANIC, Violation};
 
 /// Longer texts are cut.
@@ -85,8 +86,8 @@ impl Recording {
 
     /// The fields of a message without the names of types and without empty values.
     #[must_use]
-    pub fn brief(&self, mut fields: &str) -> String {
-        let text = value(&mut fields);
+    pub fn brief(&self, fields: &str) -> String {
+        let text = Value::parse(fields).brief();
         let inner = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
         cut(self.with_names(inner.unwrap_or(&text).to_owned()))
     }
@@ -172,11 +173,15 @@ pub(crate) fn plain(mut rest: &str) -> String {
     text
 }
 
-fn describe_replica(name: &str, seen: &Seen) -> String {
-    let offsets = |first: i64, end: i64| match end - first {
+pub(crate) fn offsets_in_words(first: i64, end: i64) -> String {
+    match end.saturating_sub(first) {
         1 => format!("offset {first}"),
         _ => format!("offsets {first} to {}", end - 1),
-    };
+    }
+}
+
+fn describe_replica(name: &str, seen: &Seen) -> String {
+    let offsets = offsets_in_words;
     match *seen {
         Seen::LogOpened { log_end, .. } => format!("opens {name}, which ends at {}", log_end.0),
         Seen::Appended {
@@ -250,79 +255,6 @@ fn cut(mut text: String) -> String {
         text.push('…');
     }
     text
-}
-
-/// Reads one value of `Debug` output. Returns it in short, or nothing if it is empty.
-fn value(rest: &mut &str) -> String {
-    if rest.starts_with('"') || rest.starts_with("b\"") {
-        return quoted(rest);
-    }
-    let word = take(
-        rest,
-        rest.find(['{', '}', '[', ']', '(', ')', ','])
-            .unwrap_or(rest.len()),
-    );
-    let (open, close) = match rest.chars().next() {
-        Some('{') => ('{', '}'),
-        Some('[') => ('[', ']'),
-        Some('(') => ('(', ')'),
-        _ => {
-            let is_empty = ["None", "false", "-1", "0 bytes", "AAAAAAAAAAAAAAAAAAAAAA"];
-            let word = Some(word.trim()).filter(|it| !is_empty.contains(it));
-            return word.unwrap_or_default().to_owned();
-        }
-    };
-    let mut items = Vec::new();
-    while !rest.is_empty() && !rest.starts_with(close) {
-        // The opening bracket, or a comma.
-        take(rest, rest.ceil_char_boundary(1));
-        *rest = rest.trim_start();
-        let item = if open == '{' {
-            field(rest)
-        } else {
-            value(rest)
-        };
-        items.extend(Some(item).filter(|it| !it.is_empty()));
-        *rest = rest.trim_start();
-    }
-    take(rest, 1);
-    match open {
-        _ if items.is_empty() => String::new(),
-        '(' => items.join(", "),
-        _ => format!("{open}{}{close}", items.join(", ")),
-    }
-}
-
-fn field(rest: &mut &str) -> String {
-    let name = take(rest, rest.find(": ").map_or(0, |at| at + 2));
-    let value = value(rest);
-    match value.parse() {
-        _ if value.is_empty() => value,
-        Ok(0) if name.ends_with("error_code: ") || name == "throttle_time_ms: " => String::new(),
-        Ok(code) if name.ends_with("error_code: ") => format!("{name}{}", ErrorCode(code).name()),
-        _ => format!("{name}{value}"),
-    }
-}
-
-fn quoted(rest: &mut &str) -> String {
-    let is_binary = take(rest, usize::from(rest.starts_with('b'))) == "b";
-    let mut is_escaped = true;
-    let end = rest.find(|letter| {
-        let is_end = letter == '"' && !is_escaped;
-        is_escaped = letter == '\\' && !is_escaped;
-        is_end
-    });
-    match take(rest, end.map_or(rest.len(), |at| at + 1)) {
-        "\"\"" => String::new(),
-        _ if is_binary => "(bytes)".to_owned(),
-        text => text.to_owned(),
-    }
-}
-
-fn take<'a>(rest: &mut &'a str, bytes: usize) -> &'a str {
-    let taken;
-    (taken, *rest) = rest.split_at(bytes.min(rest.len()));
-    taken
 }
 
 #[cfg(test)]

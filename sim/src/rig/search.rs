@@ -8,7 +8,7 @@ use super::faults::Scheduled;
 use crate::oracles::{Violation, name_of};
 use crate::recording::{Recorder, Recording};
 use crate::run::topic_names;
-use crate::view::View;
+use crate::view::{Explained, View};
 use crate::{panics, shrink};
 
 /// Stands for an invariant when the test or a service has failed.
@@ -31,19 +31,22 @@ pub fn check(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Rig)) {
         return;
     };
     let (before, found) = (found.faults.len(), found.shrink(&test));
-    let view = found.view(&test);
+    let explained = found.explain(&test);
     // The thread of a test has the test's name.
     let name = std::thread::current()
         .name()
         .unwrap_or("test")
         .replace("::", "-");
     let page = Path::new("failures").join(format!("{name}-{}.html", found.seed));
-    let page = match crate::failure::write(&page, &view.page()) {
+    let page = match crate::failure::write(&page, &explained.page()) {
         Ok(()) => (std::path::absolute(&page).unwrap_or(page).display()).to_string(),
         Err(error) => format!("the page was not saved: {error}"),
     };
-    let (after, command) = (found.faults.len(), view.command);
-    panic!("{found}shrunk: {before} -> {after} faults\nrepeat: {command}\nopen:   {page}");
+    let (after, command) = (found.faults.len(), &explained.view().command);
+    let history = found
+        .invariant()
+        .map_or(String::new(), |_| explained.history());
+    panic!("{found}shrunk: {before} -> {after} faults\n{history}repeat: {command}\nopen:   {page}");
 }
 
 /// Returns the failure of the first seed that has one. It is not shrunk.
@@ -105,23 +108,25 @@ impl Found {
         (invariant, detail.rsplit_once(" (at ").map(|it| it.1))
     }
 
-    fn view(&self, test: &impl Fn(&mut Rig)) -> View {
+    fn explain(&self, test: &impl Fn(&mut Rig)) -> Explained {
         let mut rig = Rig::again(self.seed, self.schedule, self.planned.clone());
-        let recorder = Recorder::start(&mut rig.world);
+        let recorder = Recorder::start_with_evidence(&mut rig.world);
         assert!(
             run(&mut rig, test).is_some(),
             "{self}This run has passed when it was repeated. \
              The test must not use real time, real randomness, or anything of an earlier run."
         );
+        let evidence = Recorder::take_evidence();
         let mut recording = recorder.finish(&rig.world, true);
         recording.topics = topic_names(&rig.checks);
-        View {
+        let view = View {
             recording,
             seed: self.seed,
             violation: Some(self.violation.clone()),
             command: format!("check([{}], ..)", self.seed),
             scenario: None,
-        }
+        };
+        Explained::new(view, &evidence)
     }
 }
 

@@ -11,7 +11,7 @@ function filter() {
   for (const event of [...view.found, ...faults]) view.isShown[event.index] = 1;
   view.listed = isStory() ? story : view.found;
   for (const tab of ["story", "causes", "all"]) byId(`tab-${tab}`).ariaPressed = view.tab === tab;
-  byId("caption").textContent = view.tab === "causes" ? `All that can have caused the event at ${seconds(cone.t, 6)} s` : "";
+  byId("caption").textContent = view.tab === "causes" ? `All that can have caused the event at ${seconds(cone.t, 6)} s` : isStory() ? run.heading : "";
   byId("faint").hidden = !isStory() || !violation;
   byId("found").textContent = counted(view.found.length, "event");
   byId("routine").checked = view.showsRoutine;
@@ -81,7 +81,7 @@ function zoom(factor, around = Math.max(view.from, Math.min(view.until, view.sel
 /** The window with the last 6 to 16 steps of the story, from a little before a fault if there is one. */
 function showViolation() {
   const steps = story.slice(-16);
-  const fault = steps.findIndex((it) => it.kind === "fault" || it.isAtRisk);
+  const fault = steps.findIndex((it) => it.kind === "fault");
   const first = violation ? steps[Math.max(0, Math.min(fault, steps.length - 6))] : events[0];
   const length = Math.max(run.end - first.t, 10_000) * 1.15;
   showWindow(run.end - length, length);

@@ -1,19 +1,32 @@
 //! Shows a run: as a page for a browser, or in the terminal.
 //!
-//! Both begin with the violation and what led to it. The page is one file without a build step:
+//! Both begin with the violation and the history of its subject. The page is one file without a build step:
 //! `page.html`, `page.css` and the scripts in this folder, with the recording inside.
 
+mod explanation;
 mod pack;
 mod page;
-mod story;
 mod terminal;
+pub(crate) mod trial;
 
-use self::story::Story;
+use protocol::ApiKey;
+
+use self::explanation::Explanation;
 use crate::failure::refused_action;
 use crate::oracles::{INVARIANTS, Violation};
-use crate::recording::{Recording, What};
-use crate::run::record;
+use crate::recording::{Evidence, Recorder, Recording, What};
+use crate::run::record_with;
 use crate::scenario::Scenario;
+
+/// Without an error or records, these say nothing new, and the page hides them at first.
+const ROUTINE: [ApiKey; 6] = [
+    ApiKey::FETCH,
+    ApiKey::METADATA,
+    ApiKey::API_VERSIONS,
+    ApiKey::HEARTBEAT,
+    ApiKey::BROKER_HEARTBEAT,
+    ApiKey::CONSUMER_GROUP_HEARTBEAT,
+];
 
 /// A recorded run, and what to say about it.
 #[derive(Debug)]
@@ -30,24 +43,86 @@ pub struct View {
     pub scenario: Option<String>,
 }
 
-impl View {
+/// A view with the history of its violation's subject.
+#[derive(Debug)]
+pub struct Explained {
+    view: View,
+    explanation: Explanation,
+}
+
+impl Explained {
     /// Runs a scenario. `file` is the path of its file.
     #[must_use]
+    pub fn of(scenario: &Scenario, file: &std::path::Path) -> Explained {
+        let (view, evidence) = View::with_evidence(scenario, file);
+        Explained::new(view, &evidence)
+    }
+
+    pub(crate) fn new(view: View, evidence: &Evidence) -> Explained {
+        let explanation = Explanation::of(&view.recording, evidence);
+        Explained { view, explanation }
+    }
+
+    /// The run.
+    #[must_use]
+    pub fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// The history in at most twenty lines, for the report of a failure.
+    #[must_use]
+    pub fn history(&self) -> String {
+        self.view.history(&self.explanation)
+    }
+
+    /// As [`View::text`].
+    #[must_use]
+    pub fn text(&self, all: bool) -> String {
+        self.view.text_with(&self.explanation, all)
+    }
+
+    /// As [`View::page`].
+    #[must_use]
+    pub fn page(&self) -> String {
+        self.view.page_with(&self.explanation)
+    }
+}
+
+impl View {
+    /// Runs a scenario. `file` is the path of its file. A view does not know the subject of its
+    /// violation, so prefer [`Explained::of`].
+    #[must_use]
     pub fn of(scenario: &Scenario, file: &std::path::Path) -> View {
-        let (outcome, mut recording) = record(scenario);
+        View::with_evidence(scenario, file).0
+    }
+
+    fn with_evidence(scenario: &Scenario, file: &std::path::Path) -> (View, Evidence) {
+        let (outcome, mut recording, evidence) =
+            record_with(scenario, Recorder::start_with_evidence);
         recording.learn_topics();
-        View {
+        let view = View {
             recording,
             seed: scenario.seed,
             violation: outcome.failure.map(|it| it.violation),
             command: format!("{} replay {}", crate::cli::program(), file.display()),
             scenario: Some(scenario.to_toml()),
-        }
+        };
+        (view, evidence)
     }
 
-    fn story(&self) -> Story {
-        let detail = self.violation.as_ref().map_or("", |it| &it.detail);
-        Story::of(&self.recording, detail)
+    /// The violation, a history, and the logs of the replicas at the end. With `all`, every entry is
+    /// shown.
+    ///
+    /// Each line has a column for each node, with its state in the partition of the violation.
+    #[must_use]
+    pub fn text(&self, all: bool) -> String {
+        self.text_with(&Explanation::of(&self.recording, &Evidence::default()), all)
+    }
+
+    /// The page. It needs no other file and no network.
+    #[must_use]
+    pub fn page(&self) -> String {
+        self.page_with(&Explanation::of(&self.recording, &Evidence::default()))
     }
 
     /// `R3 candidates-complete`, and the invariant in words.

@@ -87,11 +87,8 @@ function markWritesAtRisk() {
 }
 markWritesAtRisk();
 
-/** The steps that `story.rs` has chosen, and the first and last write that a power loss has put at risk on the machine of the violation. */
-const story = (() => {
-  const atRisk = diskCalls.filter((it) => it.isAtRisk && violation && (violation.machine ?? it.machine) === it.machine);
-  return [...run.story.map((index) => events[index]), ...atRisk.slice(0, 1), ...atRisk.slice(1).slice(-1)].sort((a, b) => a.index - b.index);
-})();
+/** The history of the violation's subject. `explanation/mod.rs` chooses its events, and gives each a sentence. */
+const story = run.story.map(([index, told]) => Object.assign(events[index], { told: told ?? undefined }));
 
 /** The periods in which machines believe that they lead a partition. */
 function termsOf(partition) {

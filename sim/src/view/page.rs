@@ -7,11 +7,10 @@ use base64::Engine as _;
 use env::Seen;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use protocol::ApiKey;
 use serde::Serialize;
 
-use super::View;
 use super::pack::{Event, Packed};
+use super::{Explanation, ROUTINE, View};
 use crate::recording::{DiskCall, Entry, Message, Replicas, What};
 
 const SCRIPTS: [&str; 12] = [
@@ -29,16 +28,6 @@ const SCRIPTS: [&str; 12] = [
     include_str!("main.js"),
 ];
 
-/// Without an error or records, these say nothing new, and the page hides them at first.
-const ROUTINE: [ApiKey; 6] = [
-    ApiKey::FETCH,
-    ApiKey::METADATA,
-    ApiKey::API_VERSIONS,
-    ApiKey::HEARTBEAT,
-    ApiKey::BROKER_HEARTBEAT,
-    ApiKey::CONSUMER_GROUP_HEARTBEAT,
-];
-
 /// What `unpack.js` reads. Times are in microseconds.
 #[derive(Serialize)]
 struct Run<'a> {
@@ -51,17 +40,17 @@ struct Run<'a> {
     machines: &'a [String],
     /// The wall clock of each machine at the end, in milliseconds.
     clocks: &'a [i64],
-    partition: Option<String>,
+    partition: Option<&'a str>,
     offset: Option<i64>,
-    story: Vec<usize>,
+    heading: &'a str,
+    /// The events of the history, each with its sentence.
+    story: Vec<(&'a usize, &'a Option<String>)>,
     events: Packed,
 }
 
 impl View {
-    /// The page. It needs no other file and no network.
-    #[must_use]
-    pub fn page(&self) -> String {
-        let (story, recording) = (self.story(), &self.recording);
+    pub(super) fn page_with(&self, explanation: &Explanation) -> String {
+        let recording = &self.recording;
         let run = Run {
             seed: format!("{:#x}", self.seed),
             commit: crate::program::commit(),
@@ -71,9 +60,10 @@ impl View {
             end: recording.end_ns / 1_000,
             machines: &recording.machines,
             clocks: &recording.wall_ms,
-            partition: story.partition.map(|at| recording.name_of(at)),
-            offset: story.offset,
-            story: story.entries,
+            partition: explanation.partition.as_deref(),
+            offset: explanation.offset,
+            heading: &explanation.heading,
+            story: explanation.lines.iter().collect(),
             events: Packed::of(self.events()),
         };
         let mut packer = GzEncoder::new(Vec::new(), Compression::default());

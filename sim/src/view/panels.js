@@ -21,6 +21,9 @@ function sentence(event) {
   return [h("b", {}, nameOf(event.machine)), ` ${level}${event.text}${fate}`];
 }
 
+/** The sentence of a step in the history, which says more than its event. */
+const told = (event) => (event.told ? [h("b", {}, nameOf(event.machine)), ` ${event.told}`] : sentence(event));
+
 function showHeader() {
   const [name, about] = run.invariant ?? ["Passed", "No invariant was broken."];
   document.title = `${name}, seed ${run.seed}`;
@@ -33,7 +36,6 @@ function showHeader() {
   byId("copy").firstChild.textContent = run.command;
   byId("scenario").lastChild.textContent = run.scenario ?? "";
   byId("show-scenario").hidden = !run.scenario;
-  if (!violation) byId("tab-story").textContent = "What happened";
   byId("partition").append(...[...partitions.keys()].sort().map((name) => h("option", {}, name)));
   byId("legend").append(...LEGEND.map(([sign, colour, text]) => h("li", {}, h("i", { style: `color: var(--${colour})` }, sign), text)));
 }
@@ -45,7 +47,7 @@ const isStory = () => view.tab === "story";
 function showList() {
   const [list, rows] = [byId("list"), byId("list").firstChild];
   const row = (event, style, ...cells) =>
-    h("li", { class: toneOf(event), style, "aria-current": event === view.selected, onclick: () => select(event) }, cells, h("p", {}, sentence(event)));
+    h("li", { class: toneOf(event), style, "aria-current": event === view.selected, onclick: () => select(event) }, cells, h("p", {}, isStory() ? told(event) : sentence(event)));
   rows.className = isStory() ? "" : "long";
   rows.style.height = isStory() ? "" : `${view.listed.length * ROW}px`;
   if (isStory()) {

@@ -4,24 +4,40 @@ use std::fmt::Write as _;
 
 use types::TopicPartition;
 
-use super::View;
+use super::{Explanation, View};
 use crate::recording::{Entry, Replicas, What};
 
-/// How many steps of a story are shown.
-const STEPS_MAX: usize = 40;
 /// How many leader epochs of a log are shown.
 const EPOCHS_MAX: usize = 4;
 
 impl View {
-    /// The violation, what led to it, and the logs of the replicas at the end. With `all`, every
-    /// entry is shown.
-    ///
-    /// Each line has a column for each node, with its state in the partition of the violation.
-    #[must_use]
-    pub fn text(&self, all: bool) -> String {
-        let (story, recording) = (self.story(), &self.recording);
-        let at = story.partition.unwrap_or(crate::history::METADATA);
-        let last = recording.replicas();
+    pub(super) fn history(&self, explanation: &Explanation) -> String {
+        let mut text = format!("{}:\n", explanation.heading);
+        for (number, (index, sentence)) in explanation.lines.iter().enumerate() {
+            let entry = &self.recording.entries[*index];
+            let (seconds, line) = (
+                entry.at_ns as f64 / 1e9,
+                self.line(entry, sentence.as_deref()),
+            );
+            let _ = writeln!(text, "{:>4} {seconds:>9.4}s  {line}", number + 1);
+        }
+        text
+    }
+
+    pub(super) fn text_with(&self, explanation: &Explanation, all: bool) -> String {
+        let (recording, last) = (&self.recording, self.recording.replicas());
+        let is_subject =
+            |at: &TopicPartition| Some(recording.name_of(*at)) == explanation.partition;
+        // A topic that was created again has the same name, so the last entry decides.
+        let at = recording
+            .entries
+            .iter()
+            .rev()
+            .find_map(|entry| match entry.what {
+                What::Replica(at, _) => Some(at).filter(is_subject),
+                _ => None,
+            });
+        let at = at.unwrap_or(crate::history::METADATA);
         let nodes: Vec<usize> = last
             .all
             .keys()
@@ -36,33 +52,28 @@ impl View {
         let name = recording.name_of(at);
         let _ = write!(
             text,
-            "\nThe columns show {name}: L leads, f follows, - is down; then the log end offset.\n\n{:>10} ",
-            "time"
+            "\n{}. The columns show {name}: L leads, f follows, - is down; then the log end offset.\n\n{:>10} ",
+            explanation.heading, "time"
         );
         for node in &nodes {
             let _ = write!(text, " {:<8}", recording.machines[*node]);
         }
         text.push('\n');
-        let (left_out, steps) =
-            (story.entries).split_at(story.entries.len().saturating_sub(STEPS_MAX));
-        if !all && !left_out.is_empty() {
-            let _ = writeln!(text, "({} earlier steps: see `--all`)", left_out.len());
-        }
         let mut replicas = Replicas::new(recording);
         for (index, entry) in recording.entries.iter().enumerate() {
             replicas.apply(entry);
-            if all || steps.binary_search(&index).is_ok() {
+            let step = explanation.lines.get(&index);
+            if all || step.is_some() {
                 let _ = write!(text, "{:>10.6} ", entry.at_ns as f64 / 1e9);
                 for node in &nodes {
                     let _ = write!(text, " {:<8}", cell(&replicas, at, *node));
                 }
-                let _ = writeln!(text, " {}", self.line(entry));
+                let sentence = step.and_then(|it| it.as_deref()).filter(|_| !all);
+                let _ = writeln!(text, " {}", self.line(entry, sentence));
             }
         }
         if !all {
-            text.push_str(
-                "(`--all` adds the requests of clients and operators, and all appends)\n",
-            );
+            text.push_str("(`--all` prints every message, log line and event of a replica)\n");
         }
         let _ = writeln!(text, "\nThe replicas of {name} at the end:");
         for node in nodes {
@@ -81,11 +92,12 @@ impl View {
         text
     }
 
-    fn line(&self, entry: &Entry) -> String {
+    /// Without a `sentence`, a message gets all its fields.
+    fn line(&self, entry: &Entry, sentence: Option<&str>) -> String {
         let machine = entry.machine.map_or("", |it| &self.recording.machines[it]);
-        let text = self.describe(&entry.what);
+        let text = sentence.map_or_else(|| self.describe(&entry.what), str::to_owned);
         let line = match &entry.what {
-            What::Message(message) => {
+            What::Message(message) if sentence.is_none() => {
                 let fields = message.fields_with_batches().unwrap_or_default();
                 let fields = self.recording.brief(&fields);
                 let fate = message.arrived_ns.map_or(" (does not arrive)", |_| "");
@@ -97,7 +109,9 @@ impl View {
             }
             What::Fault(..) => format!("FAULT {machine} {text}"),
             What::Violation => format!("VIOLATION {text}"),
-            What::Log(site, _) => format!("{machine} {} {text}", site.level()),
+            What::Log(site, _) if site.target() != crate::recording::STORAGE => {
+                format!("{machine} {} {text}", site.level())
+            }
             _ => format!("{machine} {text}"),
         };
         line.trim().to_owned()

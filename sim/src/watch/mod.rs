@@ -81,14 +81,17 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         fetches_ahead: FetchesAhead::default(),
         syncs: 0,
     };
-    world.tap(watcher.roles.len(), move |world, tapped| match tapped {
-        Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
-        Tapped::Renamed(node, path) => watcher.renamed(world, node, &path),
-        Tapped::Removed(node, path) => {
-            deletions::judge_segment(world, &watcher.site.history, node, &path)
+    world.tap(watcher.roles.len(), move |world, tapped| {
+        crate::recording::note_file(world, &tapped);
+        match tapped {
+            Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
+            Tapped::Renamed(node, path) => watcher.renamed(world, node, &path),
+            Tapped::Removed(node, path) => {
+                deletions::judge_segment(world, &watcher.site.history, node, &path)
+            }
+            Tapped::Syncing(node, file) => watcher.syncing(world, node, file),
+            Tapped::Reported(event) => watcher.reported(world, &event),
         }
-        Tapped::Syncing(node, file) => watcher.syncing(world, node, file),
-        Tapped::Reported(event) => watcher.reported(world, &event),
     });
 }
 

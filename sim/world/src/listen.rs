@@ -15,7 +15,7 @@ pub struct Heard<'a> {
     pub node: Option<NodeId>,
     /// The event.
     pub event: Event,
-    /// The bytes of an [`Event::Sent`].
+    /// The bytes of an [`Event::Sent`], or of an [`Event::DiskCall`] that writes.
     pub bytes: Option<&'a Bytes>,
 }
 

@@ -24,9 +24,11 @@ pub(super) fn exactly_once(logs: &Logs<'_>, found: &mut Found) {
             continue;
         }
         match copiers.insert((from, *original), copier) {
-            Some(other) => found.add(Kind::CopiedTwice, || {
-                format!("{other} and {copier} both copied {original} of {from}")
-            }),
+            Some(other) => found.add_about(
+                Kind::CopiedTwice,
+                (key, logs.offset(key, *value), None),
+                || format!("{other} and {copier} both copied {original} of {from}"),
+            ),
             None => copies.push(((from, key), logs.index(key, *value), *original)),
         }
     }
@@ -37,7 +39,11 @@ pub(super) fn exactly_once(logs: &Logs<'_>, found: &mut Found) {
             .filter(|value| logs.is_visible(from, **value))
         {
             if !copiers.contains_key(&(*from, *value)) {
-                found.add(Kind::NotCopied, || format!("{value} of {from} has no copy"));
+                found.add_about(
+                    Kind::NotCopied,
+                    (from, logs.offset(from, *value), None),
+                    || format!("{value} of {from} has no copy"),
+                );
             }
         }
     }
@@ -49,7 +55,7 @@ pub(super) fn exactly_once(logs: &Logs<'_>, found: &mut Found) {
             .zip(logs.index(from, second))
             .is_some_and(|(a, b)| a > b)
         {
-            found.add(Kind::CopiedOutOfOrder, || format!("{from} has {second} before {first}, and {to} has their copies the other way round"));
+            found.add_about(Kind::CopiedOutOfOrder, (from, logs.offset(from, first), None), || format!("{from} has {second} before {first}, and {to} has their copies the other way round"));
         }
     }
 }

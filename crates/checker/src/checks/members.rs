@@ -63,7 +63,7 @@ pub(super) fn one_owner_at_a_time(logs: &Logs<'_>, found: &mut Found) {
                 },
             ) = (pair[0].operation, &pair[1]);
             if other.process != operation.process && assignment.ended < other.started {
-                found.add(Kind::DoubleOwner, || {
+                found.add_about(Kind::DoubleOwner, (key, None, Some(group)), || {
                     let since = assignment.ended;
                     format!("{other} committed {key} in group {group}, which {operation} has held since line {since}")
                 });
@@ -105,7 +105,7 @@ pub(super) fn commits_follow_reads(logs: &Logs<'_>, found: &mut Found) {
         {
             while let Some(passed) = offsets.next_if(|it| **it < offset) {
                 if reads.get(passed).is_none_or(|line| *line > operation.ended) {
-                    found.add(Kind::CommittedTooFar, || {
+                    found.add_about(Kind::CommittedTooFar, (key, Some(*passed), Some(group)), || {
                         format!("{operation} committed offset {offset} of {key} before group {group} had read offset {passed}")
                     });
                 }

@@ -41,7 +41,7 @@ pub(super) fn commits_are_kept(logs: &Logs<'_>, found: &mut Found) {
         let commits =
             &commits[..commits.partition_point(|it| logs.operations[*it].started <= reader.ended)];
         if offset.is_some() && commits.is_empty() {
-            found.add(Kind::PhantomOffset, read);
+            found.add_about(Kind::PhantomOffset, (key, None, Some(group)), read);
             continue;
         }
         let newest = register.newest.before(reader.started);
@@ -51,9 +51,11 @@ pub(super) fn commits_are_kept(logs: &Logs<'_>, found: &mut Found) {
             (Some(commit), _) => register
                 .newest
                 .learn(reader.ended, logs.operations[*commit].started),
-            (None, Some(line)) => found.add(Kind::StaleOffset, || {
-                format!("{}, after the commit of line {line}", read())
-            }),
+            (None, Some(line)) => {
+                found.add_about(Kind::StaleOffset, (key, None, Some(group)), || {
+                    format!("{}, after the commit of line {line}", read())
+                })
+            }
             (None, None) => {}
         }
     }
@@ -68,7 +70,7 @@ pub(super) fn bounds_only_grow(logs: &Logs<'_>, found: &mut Found) {
                 .before(reader.started)
                 .filter(|known| known > offset)
             {
-                found.add(Kind::NonmonotonicBound, || {
+                found.add_about(Kind::NonmonotonicBound, (key, Some(*offset), None), || {
                     format!("{reader} got {offset} as {bound:?} of {key}, which had been {known}")
                 });
             }

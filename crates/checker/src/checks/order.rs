@@ -30,7 +30,7 @@ pub(super) fn polls_are_in_order(logs: &Logs<'_>, found: &mut Found) {
                 Step::Poll { key, records, .. } => {
                     for (_, value) in records {
                         if let Some((kind, last)) = consumer.read(logs, number, key, *value) {
-                            found.add(kind, || {
+                            found.add_about(kind, (key, logs.offset(key, *value), None), || {
                                 format!("{operation} read {value} of {key} right after {last}")
                             });
                         }
@@ -122,7 +122,7 @@ pub(super) fn sends_are_in_order(logs: &Logs<'_>, found: &mut Found) {
                 (true, false) if index > last.index + 1 => Kind::InternalSendSkip,
                 _ => continue,
             };
-            found.add(kind, || {
+            found.add_about(kind, (key, logs.offset(key, value), None), || {
                 format!("{sender} sent {value} to {key} right after {}", last.value)
             });
         }

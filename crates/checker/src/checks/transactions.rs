@@ -12,7 +12,7 @@ pub(super) fn all_or_nothing(logs: &Logs<'_>, found: &mut Found) {
                 .find(|(key, _, value)| logs.is_visible(key, *value) == is_visible)
         };
         if let (Some((key, _, value)), Some((other, _, missing))) = (find(true), find(false)) {
-            found.add(Kind::TornTransaction, || {
+            found.add_about(Kind::TornTransaction, (other, logs.offset(other, missing), None), || {
                 format!(
                     "of {operation}, {value} in {key} is visible, and {missing} in {other} is not"
                 )
@@ -38,9 +38,11 @@ pub(super) fn all_or_nothing(logs: &Logs<'_>, found: &mut Found) {
                 false if writer.is_ok() => ("committed", "an abort"),
                 _ => continue,
             };
-            found.add(Kind::WrongOutcome, || {
-                format!("{writer} {result}, but {value} in {key} has {marker} marker")
-            });
+            found.add_about(
+                Kind::WrongOutcome,
+                (key, logs.offset(key, *value), None),
+                || format!("{writer} {result}, but {value} in {key} has {marker} marker"),
+            );
         }
     }
 }

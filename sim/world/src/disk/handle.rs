@@ -177,6 +177,12 @@ impl DiskCall {
             Request::Read { len, .. } => bytes = *len as u64,
             _ => {}
         }
+        let written = match &request {
+            Request::Write { buffers, .. } if core.listener.is_some() => {
+                Some(Bytes::from(buffers.concat()))
+            }
+            _ => None,
+        };
         let kind = request.kind();
         let ((what, offset, len), call) = (request.about(), request.name());
         let event = |op| Event::DiskCall {
@@ -191,7 +197,7 @@ impl DiskCall {
             .slow_disk
             .is_done_at_once(&mut disk.rng, now, kind)
         {
-            core.trace(node, event(AT_ONCE));
+            core.trace_with(node, event(AT_ONCE), written.as_ref());
             return core
                 .execute(node, disk_id, AT_ONCE, &request)
                 .map(Submitted::Done);
@@ -241,7 +247,7 @@ impl DiskCall {
         if let Some(call) = core.disks[disk_id as usize].calls.get_mut(op) {
             call.timers = timers;
         }
-        core.trace(node, event(op));
+        core.trace_with(node, event(op), written.as_ref());
         Ok(Submitted::UnderWay(op))
     }
 }
