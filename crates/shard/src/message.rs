@@ -273,6 +273,8 @@ pub struct FetchAnswer<D: env::Disk> {
     pub rest: Option<Rest>,
     /// The reader gets to the end, but acknowledged records after it are not durable yet.
     pub lacks_acknowledged: bool,
+    /// Its records are being downloaded, so `remote.fetch.max.wait.ms` limits the wait.
+    pub awaits_bucket: bool,
     /// Most partitions of a fetch have none.
     pub plan: Option<Box<PlannedRead<D>>>,
     /// For a throttled follower.
@@ -375,6 +377,13 @@ impl<D: env::Disk> FetchAnswer<D> {
         }
     }
 
+    pub(crate) fn awaiting_bucket(self) -> Self {
+        FetchAnswer {
+            awaits_bucket: true,
+            ..self
+        }
+    }
+
     pub fn is_urgent(&self) -> bool {
         (!self.error.is_none() && !self.is_lasting_error)
             || self.diverging.is_some()
@@ -414,6 +423,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             may_not_fit: false,
             rest: None,
             lacks_acknowledged: false,
+            awaits_bucket: false,
             plan: None,
             deposit: None,
         }

@@ -76,6 +76,11 @@ impl Part {
         }
     }
 
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
     fn index(partition: TopicPartition, kind: Kind, index: IndexRef) -> Part {
         let IndexRef { id, bytes, crc } = index;
         Part {
@@ -169,7 +174,7 @@ impl Bucket {
         self.read_checked(key.to_string(), WHOLE, check).await
     }
 
-    async fn read_checked<T>(
+    pub(crate) async fn read_checked<T>(
         &self,
         key: String,
         range: std::ops::Range<u64>,
@@ -216,7 +221,7 @@ impl Bucket {
         while let Some(page) = self.list_page(prefix, &mut cursor).await? {
             found.extend(page.iter().filter_map(|it| match Key::parse(&it.key)? {
                 Key::Snapshot(key) => Some(key),
-                Key::Object(_) => None,
+                _ => None,
             }));
         }
         found.sort_unstable();

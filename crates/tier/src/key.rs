@@ -3,6 +3,7 @@
 //! ```text
 //! ottla-SPACE/topics/TOPIC_ID-PARTITION/STAMP-NONCE.chunk     or .manifest, .page
 //! ottla-SPACE/snapshots/OFFSET-TIME-NONCE.snapshot
+//! ottla-SPACE/offsets/TIME-NODE-NONCE.offsets
 //! ```
 //!
 //! Ids and nonces are in hex, because some file systems ignore case. A key that does not have exactly this
@@ -11,7 +12,7 @@
 use std::fmt;
 
 use metadata::bucket::ObjectId;
-use types::{NextOffset, PartitionIndex, TopicPartition, Uuid, Wall};
+use types::{BrokerId, NextOffset, PartitionIndex, TopicPartition, Uuid, Wall};
 
 /// All keys of Ottla begin with this.
 pub const PREFIX: &str = "ottla-";
@@ -53,10 +54,21 @@ pub struct SnapshotKey {
     pub nonce: u64,
 }
 
+/// The committed offsets of the groups of one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OffsetsKey {
+    pub space: Uuid,
+    /// A restore uses them with the snapshots from this time on.
+    pub valid_from: Wall,
+    pub node: BrokerId,
+    pub nonce: u64,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
     Object(ObjectKey),
     Snapshot(SnapshotKey),
+    Offsets(OffsetsKey),
 }
 
 /// An id as keys have it.
@@ -82,6 +94,12 @@ pub fn snapshots_of(space: Uuid) -> String {
     format!("{}snapshots/", folder_of(space))
 }
 
+/// The folder with the offsets of groups.
+#[must_use]
+pub fn offsets_of(space: Uuid) -> String {
+    format!("{}offsets/", folder_of(space))
+}
+
 impl Key {
     /// `None` for a foreign key.
     #[must_use]
@@ -98,6 +116,15 @@ impl Key {
                     space,
                     end: NextOffset(end.parse().ok()?),
                     written_at: Wall(time.parse().ok()?),
+                    nonce,
+                })
+            }
+            ("offsets", name) => {
+                let (time, node) = name.split_once('-')?;
+                Key::Offsets(OffsetsKey {
+                    space,
+                    valid_from: Wall(time.parse().ok()?),
+                    node: BrokerId(node.parse().ok()?),
                     nonce,
                 })
             }
@@ -125,6 +152,7 @@ impl Key {
         let written = match key {
             Key::Object(it) => it.to_string(),
             Key::Snapshot(it) => it.to_string(),
+            Key::Offsets(it) => it.to_string(),
         };
         (written == text).then_some(key)
     }
@@ -151,5 +179,13 @@ impl fmt::Display for SnapshotKey {
         let (end, time, nonce) = (self.end.0, self.written_at.0, self.nonce);
         let folder = snapshots_of(self.space);
         write!(f, "{folder}{end:020}-{time}-{nonce:016x}.snapshot")
+    }
+}
+
+impl fmt::Display for OffsetsKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (time, node, nonce) = (self.valid_from.0, self.node.0, self.nonce);
+        let folder = offsets_of(self.space);
+        write!(f, "{folder}{time}-{node}-{nonce:016x}.offsets")
     }
 }

@@ -15,7 +15,8 @@
 //! | `read` | the cache, reads by offset, searches by time, and retention |
 //! | [`inventory`] | which objects a state of the metadata needs, and whether they are sound |
 //! | [`sweep`] | uploads metadata snapshots, and deletes the objects that nothing needs |
-//! | [`restore`] | the metadata of a new cluster, from a snapshot |
+//! | [`rewrite`] | turns chunks into one, for compaction and merges |
+//! | [`restore`], [`offsets`] | the metadata of a new cluster from a snapshot, and the offsets of its groups |
 
 pub mod key;
 
@@ -27,7 +28,9 @@ pub mod meter;
 mod read;
 
 pub mod inventory;
+pub mod offsets;
 pub mod restore;
+pub mod rewrite;
 pub mod sweep;
 
 pub use bucket::{Bucket, Part, TierError};

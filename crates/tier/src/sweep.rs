@@ -16,7 +16,7 @@ use flow::wait::pause;
 use metadata::Image;
 use metadata::bucket::Spaces;
 use rand_core::Rng;
-use types::{Mono, NextOffset, TopicPartition, mutant, sometimes};
+use types::{Mono, TopicPartition, mutant, sometimes};
 
 use crate::format::snapshot;
 use crate::inventory::Inventory;
@@ -29,6 +29,8 @@ const LOGGER: &str = "ottla_broker::objects";
 const CHECK_MS: i64 = 1_000;
 /// Stores list in the order of the keys, so a sweep needs the inventory of one partition at a time.
 const INVENTORIES_MAX: usize = 16;
+/// For the oldest snapshot, the offsets of so many intervals stay. A node can have missed an upload.
+const OFFSETS_KEPT: i64 = 5;
 
 /// Runs until the task is aborted. `image` returns the committed metadata if this node is the active
 /// controller. A long sweep does not delay the snapshots.
@@ -64,7 +66,7 @@ async fn upload_snapshots<E: Env>(
     bucket: &Bucket,
     image: &impl Fn() -> Option<Arc<Image>>,
 ) {
-    let (mut random, mut uploaded) = (env.entropy().stream("snapshots", 0), NextOffset(0));
+    let mut random = env.entropy().stream("snapshots", 0);
     let mut warning: Reminder = Reminder::default();
     let mut is_first = true;
     loop {
@@ -78,8 +80,8 @@ async fn upload_snapshots<E: Env>(
             false => it.broker_config().objects.snapshot_interval_ms,
         };
         let image = await_turn(env, image, interval_ms).await;
-        is_first = false;
-        let Some(spaces) = image.spaces().filter(|_| image.position().0 > uploaded) else {
+        // Also unchanged metadata go up, because their time decides which offsets a restore uses.
+        let Some(spaces) = image.spaces() else {
             continue;
         };
         let key = SnapshotKey {
@@ -92,7 +94,7 @@ async fn upload_snapshots<E: Env>(
             .spawner()
             .offload("bucket snapshot", move || snapshot::encode(&image));
         match bucket.put(&key, bytes.await).await {
-            Ok(()) => uploaded = key.end,
+            Ok(()) => is_first = false,
             Err(error) if warning.rings(env.clock().mono()) => {
                 tracing::warn!(target: LOGGER, event = "bucket_failed", %error,
                     "the metadata cannot be uploaded: trying again");
@@ -146,6 +148,8 @@ async fn sweep<E: Env>(
     let Some(oldest) = snapshots.get(outdated) else {
         return Ok(());
     };
+    let interval_ms = image.broker_config().objects.snapshot_interval_ms;
+    let offsets_from = (oldest.written_at.0).saturating_sub(interval_ms.saturating_mul(OFFSETS_KEPT));
     let oldest = bucket.read_snapshot(*oldest).await?;
     bucket
         .delete(&Vec::from_iter(
@@ -173,6 +177,7 @@ async fn sweep<E: Env>(
                         judges[first].is_garbage(key).await && judges[1].is_garbage(key).await
                     }
                     Some(Key::Snapshot(key)) => adopts && spaces.earlier.contains(&key.space),
+                    Some(Key::Offsets(key)) => key.space != spaces.own || key.valid_from.0 < offsets_from,
                     None => mutant!("OBJ-sweeps-foreign-keys"),
                 };
                 garbage.extend(is_garbage.then_some(object.key));

@@ -171,7 +171,7 @@ impl<E: Env> Monitor<E> {
             ANSWER_MS,
             context.cluster.controller.quorum.sample(),
         );
-        let (groups, quorum, dirs) = join3(self.groups(), quorum, self.dirs()).await;
+        let (groups, quorum, dirs) = join3(groups(context), quorum, self.dirs()).await;
         let quorum = quorum.and_then(Result::ok);
         let is_complete = quorum.is_some() && groups.iter().all(Option::is_some);
         let omitted: usize = groups.iter().flatten().map(|it| it.omitted).sum();
@@ -290,29 +290,6 @@ impl<E: Env> Monitor<E> {
             && (groups.iter()).all(|group| access.allows(Describe, Group, &group.group_id))
     }
 
-    /// The answer of each coordinator.
-    async fn groups(&self) -> Vec<Option<GroupSamples>> {
-        let (context, env) = (&self.context, &self.context.env);
-        let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
-        let partitions = context.coordinators.led_partitions(OFFSETS_TOPIC);
-        let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
-        for partition in partitions {
-            let request = SampleGroups { idle_max };
-            let asking = context.coordinators.ask_group(Ok(partition), None, request);
-            asked.push_back(within(env, ANSWER_MS, asking.flatten()));
-            // One at a time, or commits and transactions would wait behind all of them. An answer
-            // that takes longer probably waits for a commit.
-            let answered = async {
-                while let Some(answer) = asked.next().await {
-                    answers.push(answer);
-                }
-            };
-            within(env, TURN_MS, answered).await;
-        }
-        answers.extend(asked.collect::<Vec<_>>().await);
-        answers.into_iter().map(|it| it?.ok()).collect()
-    }
-
     async fn dir(&self, dir: &DataDir) -> DirSample {
         let (env, path) = (&self.context.env, &dir.path);
         let space = async {
@@ -332,6 +309,29 @@ impl<E: Env> Monitor<E> {
         }
     }
 }
+
+    /// The answer of each coordinator.
+    pub(crate) async fn groups<E: Env>(context: &Context<E>) -> Vec<Option<GroupSamples>> {
+        let env = &context.env;
+        let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
+        let partitions = context.coordinators.led_partitions(OFFSETS_TOPIC);
+        let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
+        for partition in partitions {
+            let request = SampleGroups { idle_max };
+            let asking = context.coordinators.ask_group(Ok(partition), None, request);
+            asked.push_back(within(env, ANSWER_MS, asking.flatten()));
+            // One at a time, or commits and transactions would wait behind all of them. An answer
+            // that takes longer probably waits for a commit.
+            let answered = async {
+                while let Some(answer) = asked.next().await {
+                    answers.push(answer);
+                }
+            };
+            within(env, TURN_MS, answered).await;
+        }
+        answers.extend(asked.collect::<Vec<_>>().await);
+        answers.into_iter().map(|it| it?.ok()).collect()
+    }
 
 /// `None` if a shard does not answer.
 pub(crate) async fn replicas<E: Env>(context: &Context<E>) -> Option<Replicas> {

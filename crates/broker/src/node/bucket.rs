@@ -4,7 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Env, ObjectStore};
+use env::{Clock, Entropy, Env, ObjectStore};
+use flow::wait::pause;
+use rand_core::Rng;
+use tier::format::offsets::{self, GroupOffset};
+use tier::key::OffsetsKey;
+use types::Wall;
 use metadata::Image;
 use shard::{Tiers, Uploads};
 use tier::{Bucket, Cache, Downloads};
@@ -12,6 +17,9 @@ use tier::{Bucket, Cache, Downloads};
 use super::tasks::Tasks;
 use crate::config::Roles;
 use crate::context::Context;
+
+/// The shortest time between two uploads of offsets.
+const OFFSETS_MS_MIN: i64 = 500;
 
 pub(super) struct BucketTasks {
     pub tiers: Arc<Tiers>,
@@ -61,13 +69,52 @@ impl BucketTasks {
                 .run(&cluster.env, || rate().cast_unsigned())
                 .await;
         });
+        tasks.spawn("bucket-offsets", upload_offsets(context.clone(), self.tiers.cache.bucket.clone()));
         let context = context.clone();
         tasks.spawn("bucket-uploads", async move {
             let controller = &context.cluster.controller;
             let ask = |request| async move { controller.ask(request).await.ok() };
             (self.uploads)
-                .run(&context.env, &context.shards, &context.reader, ask)
+                .run(&context.env, &context.shards, &context.reader, context.config.limits.decompressed_bytes_max, ask)
                 .await;
         });
+    }
+}
+
+/// Uploads the offsets that this node's groups have committed for tiered topics, for a restore.
+async fn upload_offsets<E: Env>(context: Arc<Context<E>>, bucket: Arc<Bucket>) {
+    let (env, mut random) = (&context.env, context.env.entropy().stream("offsets", 0));
+    loop {
+        let interval_ms = context.image().broker_config().objects.snapshot_interval_ms;
+        pause(env, interval_ms.max(OFFSETS_MS_MIN)).await;
+        let Some(space) = context.image().spaces().map(|it| it.own) else {
+            continue;
+        };
+        let samples = crate::monitor::groups(&context).await;
+        let (image, mut all) = (context.image(), Vec::new());
+        for group in samples.into_iter().flatten().flat_map(|it| it.groups) {
+            for (topic, partitions) in group.offsets {
+                let Some(topic) = image.topic(&topic).filter(|it| it.config.tiering.is_some()) else {
+                    continue;
+                };
+                all.extend(partitions.into_iter().map(|(index, offset)| GroupOffset {
+                    group: group.group_id.clone(),
+                    partition: topic.id_of(index),
+                    offset,
+                }));
+            }
+        }
+        let upload_ms = tier::offsets::upload_ms(&image.broker_config().objects);
+        drop(image);
+        let key = OffsetsKey {
+            space,
+            valid_from: Wall(env.clock().wall().0.saturating_add(upload_ms)),
+            node: context.config.node_id,
+            nonce: random.next_u64(),
+        };
+        if !all.is_empty() {
+            // The meter shows a failure, and the next upload replaces this one.
+            let _ = bucket.put(&key, offsets::encode(&all)).await;
+        }
     }
 }

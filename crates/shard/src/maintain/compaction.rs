@@ -195,7 +195,7 @@ impl<E: Env> Partition<E> {
     /// Returns whether it rolls.
     fn roll_if_overdue(&mut self, work: &mut Work<E>) -> bool {
         let (log, now) = (&mut self.driver.log, work.now().wall);
-        let is_overdue = settings(&self.config).is_some_and(|it| log.is_overdue(now, &it));
+        let is_overdue = local_settings(&self.config).is_some_and(|it| log.is_overdue(now, &it));
         if is_overdue {
             log.roll(self.replica.log_state(), now);
             work.dirty.push(self.id);
@@ -206,7 +206,7 @@ impl<E: Env> Partition<E> {
     /// What a pass would compact, if one is due.
     fn dirt(&self, now: Now) -> Option<Dirt> {
         let is_ready = self.driver.is_sound() && self.driver.log.can_compact();
-        let settings = settings(&self.config).filter(|_| is_ready)?;
+        let settings = local_settings(&self.config).filter(|_| is_ready)?;
         let stable = self.replica.last_stable_offset();
         let dirt = self.driver.log.dirt(stable, now.wall, &settings);
         dirt.is_due(&settings).then_some(dirt)
@@ -229,7 +229,7 @@ impl<E: Env> Partition<E> {
             false => cleaner.dedupe_buffer_size / threads,
         };
         let pass = self.driver.log.start_compaction(CompactionOrder {
-            config: settings(&self.config)?,
+            config: local_settings(&self.config)?,
             now: work.now().wall,
             stable: self.replica.last_stable_offset(),
             is_fully_replicated: self.registration.isr.len() == self.registration.replicas.len(),
@@ -307,10 +307,14 @@ impl<E: Env> Partition<E> {
     }
 }
 
+/// Only the bucket of a tiered topic is compacted. A local pass could drop a tombstone before its upload.
+fn local_settings(config: &TopicConfig) -> Option<CompactionConfig> {
+    settings(config).filter(|_| config.tiering.is_none() || types::mutant!("OBJ-compacts-locally"))
+}
+
 /// The compaction settings of a topic, if it is compacted.
-fn settings(config: &TopicConfig) -> Option<CompactionConfig> {
-    // The file of a broker can make compaction the default. A pass could drop a tombstone before its upload.
-    (config.compacts() && config.tiering.is_none()).then_some(CompactionConfig {
+pub(crate) fn settings(config: &TopicConfig) -> Option<CompactionConfig> {
+    config.compacts().then_some(CompactionConfig {
         dirty_ratio_min: config.compaction.min_cleanable_dirty_ratio.get(),
         lag_ms_min: config.compaction.min_compaction_lag_ms,
         lag_ms_max: config.compaction.max_compaction_lag_ms,

@@ -8,6 +8,7 @@
 //! | `replica` | the shard | the start of the log, local retention, deletions, and logs that start anew |
 //! | `reads` | the shard | fetches and lookups that reach into the bucket |
 //! | `schedule` | its own task | which partition uploads, or applies retention |
+//! | `rewrite` | that task | compacts chunks, and merges small ones |
 //! | `upload` | that task | one change of one partition's objects |
 //! | `heads` | that task | asks the controller to change a head |
 
@@ -15,6 +16,7 @@ mod reads;
 pub(crate) mod replica;
 
 mod heads;
+mod rewrite;
 mod schedule;
 mod upload;
 
@@ -80,6 +82,7 @@ impl Uploads {
         env: &E,
         shards: &Shards<E::Disk>,
         reader: &Reader<E>,
+        decompressed_bytes_max: usize,
         ask: impl Fn(AlterPartitionRequest) -> F + Send + Sync,
     ) where
         F: Future<Output = Option<AlterPartitionResponse>> + Send,
@@ -87,7 +90,15 @@ impl Uploads {
         let ask = |request| Box::pin(ask(request)) as _;
         let heads = Heads::new(env, &shards.replication, &ask);
         let uploader = upload::Uploader::new(env, shards, reader, &self.tiers.cache, &heads);
-        let uploads = schedule::run(&uploader, &self.tiers);
-        futures_util::future::join(uploads, heads.delete_all(self.deletions)).await;
+        let scheduler = schedule::Scheduler::default();
+        let rewriter = rewrite::Rewriter {
+            uploader: &uploader,
+            scheduler: &scheduler,
+            decompressed_bytes_max,
+            throttle: Default::default(),
+        };
+        let uploads = schedule::run(&uploader, &scheduler, &self.tiers);
+        let rewrites: futures_util::future::BoxFuture<'_, ()> = Box::pin(rewriter.run());
+        futures_util::future::join3(uploads, rewrites, heads.delete_all(self.deletions)).await;
     }
 }

@@ -35,7 +35,8 @@ impl<E: Env> Partition<E> {
     ) -> Option<FetchAnswer<E::Disk>> {
         let (head, tiers) = (self.head()?, work.config.tiers.as_ref()?);
         let (from, local_start) = (wanted.offset, self.replica.log_start());
-        if from >= local_start.max(head.start) {
+        let local_start = local_start.max(head.local_start_min());
+        if from >= local_start {
             return None;
         }
         if let Err(error) = self.replica.check_leader(wanted.current_leader_epoch) {
@@ -65,7 +66,7 @@ impl<E: Env> Partition<E> {
                 Ok(manifest) => manifest
                     .epochs
                     .end_offset_for(epoch.min(head.last_epoch), head.end),
-                Err(None) => return Some(answer),
+                Err(None) => return Some(answer.awaiting_bucket()),
                 Err(Some(_)) => return Some(broken),
             };
             if let Some(known) = epochs.filter(|it| it.epoch < epoch || it.end < from.end_before())
@@ -88,16 +89,16 @@ impl<E: Env> Partition<E> {
             .read((self.id, head), offsets, local_start, limit, &waiter)
         {
             Ok(read) => read,
-            Err(None) => return Some(answer),
+            Err(None) => return Some(answer.awaiting_bucket()),
             Err(Some(_)) => return Some(broken),
         };
         sometimes!(Uncommon: "a fetch gets records from the bucket");
         answer.may_not_fit = !budget.min_one && read.bytes.is_empty();
-        answer.rest = Some(if read.is_cut {
-            Rest::BeyondLimit(bytes_max)
-        } else {
-            Rest::Elsewhere
-        });
+        answer.rest = match read.is_cut {
+            true => Some(Rest::BeyondLimit(bytes_max)),
+            // The high watermark of a new leader can be before the end of the bucket.
+            false => (!read.bytes.is_empty()).then_some(Rest::Elsewhere),
+        };
         let chunks = Vec::from_iter(Some(read.bytes).filter(|it| !it.is_empty()));
         answer.plan = Some(Box::new(PlannedRead {
             partition: self.id,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use env::Env;
-use metadata::TopicConfig;
+use metadata::{Image, TopicConfig};
 use metadata::bucket::Head;
 use partition::{Cut, Input, Isolation};
 use tier::Part;
@@ -39,6 +39,20 @@ pub struct Backlog {
     pub(crate) bytes: u64,
     /// The same up to `stable_end`.
     pub(crate) stable_bytes: u64,
+}
+
+impl Backlog {
+    pub(crate) fn uploads(&self) -> bool {
+        self.config.tiering.is_some_and(|it| it.uploads)
+    }
+
+    /// The current head, unless the partition has another leader epoch by now.
+    pub(crate) fn head_in(&self, image: &Image) -> Option<Head> {
+        let id = self.partition;
+        let partition = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
+        let head = partition.head.as_deref().copied();
+        head.filter(|_| partition.leader_epoch == self.leader_epoch)
+    }
 }
 
 impl<E: Env> Shard<E> {
@@ -98,11 +112,11 @@ impl<E: Env> Partition<E> {
         }
     }
 
-    /// Moves the start of a leader's log to that of its head. Returns whether it is still before that.
+    /// Moves the start of a leader's log past the deleted and the compacted records. Returns whether it is still before that.
     pub fn follow_head_start(&mut self, work: &mut Work<E>) -> bool {
         let Some(start) = self
             .head()
-            .map(|it| it.start)
+            .map(Head::local_start_min)
             .filter(|_| self.replica.is_leader())
         else {
             return false;

@@ -1,7 +1,7 @@
-//! Decides when the leader of a tiered partition uploads records, and when it applies retention.
+//! Decides when the leader of a tiered partition uploads records, applies retention, or replaces chunks.
 //!
 //! The shards report their backlogs each second. A partition with work waits in one queue, and has at most
-//! one job at a time.
+//! one job at a time. The kinds of jobs take turns, so that none of them starves another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -12,6 +12,7 @@ use flow::wait::pause;
 use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt, stream};
 use metadata::ObjectsConfig;
+use tier::rewrite::Rewritten;
 use tokio::sync::{Notify, mpsc, oneshot};
 use types::{Mono, Offset, TopicPartition};
 
@@ -19,6 +20,7 @@ use super::replica::Backlog;
 use super::upload::{Failure, Uploader};
 use super::{LOGGER, Tiers, UploadStatus};
 use crate::ShardMessage;
+use crate::maintain::compaction::settings;
 
 const SURVEY_MS: i64 = 1_000;
 /// Most jobs are small, and only wait for the store. The memory for chunks limits the large ones.
@@ -34,6 +36,13 @@ enum Job {
     /// With the size of a chunk, and whether even a smaller one is due.
     Upload(u64, bool),
     Retention,
+    Replace(Box<Replacement>),
+}
+
+struct Replacement {
+    new: Rewritten,
+    compacted: Offset,
+    reply: oneshot::Sender<Result<(), Failure>>,
 }
 
 #[derive(Default)]
@@ -43,7 +52,11 @@ struct Progress {
     waiting: Option<(Offset, Mono)>,
     due_since: Option<Mono>,
     next_retention: Mono,
-    has_retained: bool,
+    replacement: Option<Box<Replacement>>,
+    /// The kind of job that comes first next time.
+    turn: usize,
+    /// Another job was due beside the running one.
+    has_more: bool,
     failures: u32,
     not_before: Mono,
     /// Why its uploads cannot go on.
@@ -56,9 +69,27 @@ struct Schedule {
     warning: Reminder,
 }
 
+#[derive(Default)]
+pub(super) struct Scheduler {
+    schedule: Mutex<Schedule>,
+    /// A job is due before the next survey.
+    has_more: Notify,
+}
+
+impl Scheduler {
+    /// Commits a rewritten chunk in the partition's next turn, and raises its compacted offset.
+    pub async fn replace(&self, id: TopicPartition, new: Rewritten, compacted: Offset) -> Result<(), Failure> {
+        let (reply, result) = oneshot::channel();
+        let replacement = Some(Box::new(Replacement { new, compacted, reply }));
+        lock(&self.schedule).partitions.entry(id).or_default().replacement = replacement;
+        self.has_more.notify_one();
+        result.await.unwrap_or(Err(Failure::Passing))
+    }
+}
+
 /// Runs until the task is aborted.
-pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, tiers: &Tiers) {
-    let (env, schedule, has_more) = (uploader.env, Mutex::<Schedule>::default(), Notify::new());
+pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, scheduler: &Scheduler, tiers: &Tiers) {
+    let (env, Scheduler { schedule, has_more }) = (uploader.env, scheduler);
     let (queue, mut jobs) = mpsc::unbounded_channel();
     let plan = async {
         loop {
@@ -68,11 +99,11 @@ pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, tiers: &Tiers) {
             drop(image);
             if has_tiers {
                 // The backlog of a job that ends during the survey is outdated.
-                let busy = lock(&schedule).busy();
+                let busy = lock(schedule).busy();
                 let backlogs = survey(uploader).await;
                 let (now, retention_ms) =
                     (env.clock().mono(), config.log_retention_check_interval_ms);
-                let mut schedule = lock(&schedule);
+                let mut schedule = lock(schedule);
                 *tiers.status() = schedule.status(now, &backlogs);
                 for backlog in backlogs
                     .into_iter()
@@ -95,23 +126,28 @@ pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, tiers: &Tiers) {
     };
     let jobs = stream::poll_fn(|cx| jobs.poll_recv(cx));
     let run_job = |(backlog, job): (Backlog, Job)| -> BoxFuture<'_, ()> {
-        let (schedule, has_more) = (&schedule, &has_more);
         Box::pin(async move {
+            let is_upload = matches!(job, Job::Upload(..));
+            let is_full = matches!(job, Job::Upload(bytes, _) if backlog.stable_bytes >= bytes);
             let result = match job {
                 Job::Upload(bytes, is_overdue) => {
                     uploader.upload(&backlog, bytes, is_overdue).await
                 }
                 Job::Retention => uploader.retain(&backlog).await,
+                Job::Replace(it) => {
+                    // The pass may have ended.
+                    let _ = it.reply.send(uploader.replace(&backlog, it.new, it.compacted).await);
+                    Ok(())
+                }
             };
-            let is_full = matches!(job, Job::Upload(bytes, _) if backlog.stable_bytes >= bytes);
-            if is_full && result.is_ok() {
-                has_more.notify_one();
-            }
             let image = uploader.shards.replication.image();
             let topic = image
                 .topic_by_id(backlog.partition.topic_id)
                 .map(|it| &*it.name);
-            lock(schedule).finish(env.clock().mono(), (topic, backlog.partition), &job, result);
+            let goes_on = is_full && result.is_ok();
+            if lock(schedule).finish(env.clock().mono(), (topic, backlog.partition), is_upload, result) || goes_on {
+                has_more.notify_one();
+            }
         })
     };
     let work: BoxFuture<'_, ()> = Box::pin(jobs.for_each_concurrent(JOBS_MAX, run_job));
@@ -122,7 +158,7 @@ fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
     schedule.lock().expect("no holder of this lock panics")
 }
 
-async fn survey<E: Env>(uploader: &Uploader<'_, E>) -> Vec<Backlog> {
+pub(super) async fn survey<E: Env>(uploader: &Uploader<'_, E>) -> Vec<Backlog> {
     let mut all = Vec::new();
     for queue in &uploader.shards.queues {
         let (reply, backlogs) = oneshot::channel();
@@ -165,39 +201,43 @@ impl Schedule {
         if now < progress.not_before {
             return None;
         }
-        // A partition that always has a chunk to upload must not keep its records for ever.
-        let may_retain = upload.is_none() || !progress.has_retained;
-        progress.has_retained =
-            may_retain && now >= progress.next_retention && backlog.head.has_records();
-        let job = if progress.has_retained {
-            progress.next_retention = now.after_ms(retention_ms);
-            Job::Retention
-        } else {
-            upload?
-        };
-        progress.is_busy = true;
-        Some(job)
+        let retains = now >= progress.next_retention && backlog.head.has_records();
+        progress.replacement.take_if(|it| it.reply.is_closed());
+        let is_due = [upload.is_some(), retains, progress.replacement.is_some()];
+        let mut kinds = (0..is_due.len()).map(|it| (progress.turn + it) % is_due.len());
+        let kind = kinds.find(|it| is_due[*it])?;
+        progress.has_more = is_due.iter().filter(|it| **it).count() > 1;
+        (progress.turn, progress.is_busy) = (kind + 1, true);
+        match kind {
+            0 => upload,
+            1 => {
+                progress.next_retention = now.after_ms(retention_ms);
+                Some(Job::Retention)
+            }
+            _ => progress.replacement.take().map(Job::Replace),
+        }
     }
 
+    /// Returns whether the partition has another job.
     fn finish(
         &mut self,
         now: Mono,
         (topic, id): (Option<&str>, TopicPartition),
-        job: &Job,
+        is_upload: bool,
         result: Result<(), Failure>,
-    ) {
+    ) -> bool {
         let progress = self.partitions.entry(id).or_default();
         progress.is_busy = false;
         let Err(failure) = result else {
-            if matches!(job, Job::Upload(..)) || progress.due_since.is_none() {
+            if is_upload || progress.due_since.is_none() {
                 (progress.failures, progress.stuck) = (0, None);
             }
-            return;
+            return progress.has_more || progress.replacement.is_some();
         };
         let pause_ms = (RETRY_MS[0] << progress.failures.min(10)).min(RETRY_MS[1]);
         (progress.not_before, progress.failures) =
             (now.after_ms(pause_ms), progress.failures.saturating_add(1));
-        if matches!(job, Job::Retention) && matches!(failure, Failure::Passing) {
+        if !is_upload && matches!(failure, Failure::Passing) {
             progress.next_retention = now;
         }
         if let Failure::Lasting(why) = failure {
@@ -207,6 +247,7 @@ impl Schedule {
             }
             progress.stuck = Some(why);
         }
+        false
     }
 }
 
@@ -233,16 +274,12 @@ impl Progress {
             .min(local_bytes.max(CHUNK_BYTES_MIN));
         let local_ms = tiering.local_retention_ms.unwrap_or(i64::MAX);
         let ms = config.chunk_ms.min(backlog.config.segment_ms).min(local_ms);
+        let compaction = settings(&backlog.config);
+        let ms = compaction.map_or(ms, |it| ms.min(it.lag_ms_max));
         let is_overdue = now >= since.after_ms(ms);
         (is_overdue || backlog.stable_bytes >= bytes).then(|| {
             self.due_since.get_or_insert(now);
             Job::Upload(bytes, is_overdue)
         })
-    }
-}
-
-impl Backlog {
-    fn uploads(&self) -> bool {
-        self.config.tiering.is_some_and(|it| it.uploads)
     }
 }

@@ -4,7 +4,7 @@
 //! it learns of its own success. Until then it repeats a failed upload with the same key. So an outage of the
 //! store costs no reads of the disks, and no more memory than the chunks that were ready.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use bytes::Bytes;
 use env::entropy::ChaCha8Rng;
@@ -16,14 +16,15 @@ use futures_util::future::BoxFuture;
 use futures_util::{TryStreamExt, stream};
 use metadata::Image;
 use metadata::bucket::{Head, HeadChange, IndexRef, ObjectId};
-use partition::{DELETED_BATCHES_MAX, EpochEntry, ProducerRow};
+use partition::{DELETED_BATCHES_MAX, EpochEntry, ProducerState};
 use protocol::Str;
 use rand_core::Rng;
-use tier::format::{Chunk, ChunkBuilder, Extent, Manifest};
+use tier::format::{Chunk, ChunkBuilder, Extent, Manifest, Page};
+use tier::rewrite::Rewritten;
 use tier::key::{Kind, ObjectKey};
 use tier::{Cache, Part, Retention, TierError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use types::{ErrorCode, NextOffset, Offset, mutant, sometimes};
+use types::{ErrorCode, Offset, knob, mutant, sometimes};
 
 use super::LOGGER;
 use super::heads::Heads;
@@ -34,7 +35,7 @@ use crate::{
 };
 
 /// The memory for all chunks of a node that are being built or uploaded.
-const MEMORY_BYTES: usize = 128 << 20;
+const MEMORY_BYTES: usize = 96 << 20;
 /// A job uploads so many chunks at the same time, and then commits them together.
 const CHUNKS_MAX: usize = 4;
 /// As much as consumers fetch of a partition by default, so that a fetch needs one download.
@@ -64,8 +65,8 @@ pub(super) struct Uploader<'a, E: Env> {
     pub env: &'a E,
     pub shards: &'a Shards<E::Disk>,
     reader: &'a Reader<E>,
-    cache: &'a Cache,
-    heads: &'a Heads<'a, E>,
+    pub cache: &'a Cache,
+    pub heads: &'a Heads<'a, E>,
     memory: Arc<Semaphore>,
     throttle: Throttle,
     random: Mutex<ChaCha8Rng>,
@@ -110,6 +111,24 @@ impl<'a, E: Env> Uploader<'a, E> {
         self.while_current(backlog, Box::pin(job)).await
     }
 
+    /// Puts a rewritten chunk in the place of its sources. It succeeds only if that is committed.
+    pub async fn replace(&self, backlog: &Backlog, new: Rewritten, compacted: Offset) -> Result<(), Failure> {
+        let written = OnceLock::new();
+        let job = async {
+            let mut head = self.write_replacement(backlog, new).await?;
+            head.compacted = head.compacted.max(compacted);
+            written.get_or_init(|| head.manifest);
+            self.commit(backlog, HeadChange::Extend(head)).await?;
+            pause(self.env, PUBLICATION_MS).await;
+            Err(Failure::Passing)
+        };
+        self.while_current(backlog, Box::pin(job)).await?;
+        // Other changes raise the version, too.
+        let head = backlog.head_in(&self.shards.replication.image());
+        let is_committed = head.is_some_and(|it| Some(&it.manifest) == written.get());
+        is_committed.then_some(()).ok_or(Failure::Passing)
+    }
+
     /// Deletes the oldest chunks, if retention says so.
     pub async fn retain(&self, backlog: &Backlog) -> Result<(), Failure> {
         let (config, partition) = (&backlog.config, backlog.partition);
@@ -137,13 +156,7 @@ impl<'a, E: Env> Uploader<'a, E> {
         backlog: &Backlog,
         job: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
-        let id = backlog.partition;
-        let version = |image: &Image| {
-            let partition = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
-            let head = partition.head.as_ref();
-            head.filter(|_| partition.leader_epoch == backlog.leader_epoch)
-                .map(|it| it.version)
-        };
+        let version = |image: &Image| backlog.head_in(image).map(|it| it.version);
         // The shard can be ahead of the image.
         let is_outdated = |image: &Image| version(image).is_none_or(|it| it > backlog.head.version);
         match race(self.heads.until(is_outdated), job).await {
@@ -206,20 +219,55 @@ impl<'a, E: Env> Uploader<'a, E> {
         if after.end == before.end {
             return Err(Failure::Passing);
         }
-        manifest.producers = self.producers(backlog, after.end).await?;
-        let page_chunks = if self.env.buggify("page has two chunks") {
-            2
-        } else {
-            PAGE_CHUNKS
-        };
-        loop {
-            let key = self.new_key(backlog, Kind::Page)?;
-            let Some(page) = manifest.split_page(page_chunks, key.id) else {
-                break;
-            };
-            sometimes!(Uncommon: "chunks move from a manifest to a page");
-            self.put(key, page).await;
+        let producers = self.producers(backlog).await?;
+        manifest.producers = producers.rows_before(after.end.position(), DELETED_BATCHES_MAX);
+        after.manifest = Some(self.write_manifest(backlog, manifest).await?);
+        Ok(HeadChange::Extend(after))
+    }
+
+    /// Uploads all objects of a replacement. The pages with its sources are written anew.
+    async fn write_replacement(&self, backlog: &Backlog, new: Rewritten) -> Result<Head, Failure> {
+        let (head, partition) = (backlog.head, backlog.partition);
+        let manifest = self.cache.wait(|it| self.cache.manifest_of(partition, &head, it));
+        let (mut manifest, mut extent) = (Manifest::clone(&*manifest.await?), new.chunk.extent);
+        manifest.trim(head.start);
+        let pages = Extent::overlapping(&manifest.pages, &extent);
+        let is_newest = !Extent::overlapping(&manifest.chunks, &extent).is_empty();
+        let mut chunks = (self.cache.chunks_of(partition, &manifest.pages[pages.clone()])).await?;
+        if is_newest {
+            chunks.append(&mut manifest.chunks);
         }
+        chunks.retain(|it| head.start.is_before(it.end));
+        let key = self.new_key(backlog, Kind::Chunk)?;
+        extent.index.id = key.id;
+        let old = Vec::from_iter(chunks.splice(Extent::overlapping(&chunks, &extent), [extent]));
+        if old.is_empty() || old != Extent::from_offset(&new.sources, head.start) {
+            return Err(Failure::Passing);
+        }
+        self.put(key, new.chunk.bytes).await;
+        if is_newest {
+            manifest.pages.truncate(pages.start);
+            manifest.chunks = chunks;
+        } else {
+            sometimes!(Uncommon: "a rewritten chunk replaces chunks of a page");
+            let new_pages = self.write_pages(backlog, chunks).await?;
+            manifest.pages.splice(pages, new_pages);
+        }
+        let old_bytes: u64 = old.iter().map(|it| it.bytes).sum();
+        Ok(Head {
+            manifest: Some(self.write_manifest(backlog, manifest).await?),
+            bytes: head.bytes.saturating_sub(old_bytes) + extent.bytes,
+            ..head
+        })
+    }
+
+    /// Moves the older chunks to pages first.
+    async fn write_manifest(&self, backlog: &Backlog, mut manifest: Manifest) -> Result<IndexRef, Failure> {
+        let older = manifest.chunks.len().saturating_sub(1) / page_chunks() * page_chunks();
+        let chunks = manifest.chunks.drain(..older).collect();
+        sometimes!(Uncommon: "chunks move from a manifest to a page" if older > 0);
+        let pages = self.write_pages(backlog, chunks).await?;
+        manifest.pages.extend(pages);
         let (key, bytes) = (self.new_key(backlog, Kind::Manifest)?, manifest.encode());
         let index = IndexRef {
             id: key.id,
@@ -227,10 +275,20 @@ impl<'a, E: Env> Uploader<'a, E> {
             crc: records::crc32c(&bytes),
         };
         self.put(key, bytes).await;
-        self.cache
-            .remember(Part::manifest(partition, index), manifest);
-        after.manifest = Some(index);
-        Ok(HeadChange::Extend(after))
+        sometimes!(Uncommon: "a manifest is uploaded, and its head is not changed yet");
+        (self.cache).remember(Part::manifest(backlog.partition, index), manifest);
+        Ok(index)
+    }
+
+    async fn write_pages(&self, backlog: &Backlog, chunks: Vec<Extent>) -> Result<Vec<Extent>, Failure> {
+        let mut pages = Vec::new();
+        for chunks in chunks.chunks(page_chunks()) {
+            let (key, chunks) = (self.new_key(backlog, Kind::Page)?, chunks.to_vec());
+            let (bytes, page) = Page { chunks }.finish(key.id).ok_or(Failure::Passing)?;
+            self.put(key, bytes).await;
+            pages.push(page);
+        }
+        Ok(pages)
     }
 
     /// Builds one chunk after the other, while the earlier ones are being uploaded.
@@ -278,13 +336,7 @@ impl<'a, E: Env> Uploader<'a, E> {
             .acquire_many_owned(bytes_max.min(MEMORY_BYTES) as u32)
             .await;
         let memory = memory.expect("nobody closes the semaphore");
-        let block_bytes = if self.env.buggify("block of a chunk is small") {
-            300
-        } else {
-            BLOCK_BYTES
-        };
-        // With room for the last batch and the footer, the buffer is never copied.
-        let mut builder = ChunkBuilder::new(from, bytes_max + bytes_max / 16, block_bytes);
+        let mut builder = self.builder(from, bytes_max);
         while builder.record_bytes() < bytes_max && builder.end() < backlog.stable_end {
             let room = (bytes_max - builder.record_bytes()).min(READ_BYTES);
             let read = self.read(backlog, builder.end().position(), room).await?;
@@ -299,7 +351,16 @@ impl<'a, E: Env> Uploader<'a, E> {
         Ok((chunk.ok_or(Failure::Passing)?, memory))
     }
 
-    async fn await_throttle(&self, bytes: usize) {
+    pub fn builder(&self, from: Offset, bytes: usize) -> ChunkBuilder {
+        let block_bytes = match self.env.buggify("block of a chunk is small") {
+            true => 300,
+            false => knob!("bytes in a block of a chunk": BLOCK_BYTES, 100..=2_000),
+        };
+        // With room for the last batch and the footer, the buffer is never copied.
+        ChunkBuilder::new(from, bytes + bytes / 16, block_bytes)
+    }
+
+    pub async fn await_throttle(&self, bytes: usize) {
         let rate =
             (self.shards.replication.image().broker_config().objects).upload_bytes_per_second;
         let clock = self.env.clock();
@@ -359,12 +420,7 @@ impl<'a, E: Env> Uploader<'a, E> {
         }
     }
 
-    /// The batches before `end` that producers may still retry.
-    async fn producers(
-        &self,
-        backlog: &Backlog,
-        end: NextOffset,
-    ) -> Result<Vec<ProducerRow>, Failure> {
+    pub async fn producers(&self, backlog: &Backlog) -> Result<ProducerState, Failure> {
         let (reply, states) = oneshot::channel();
         let message = ShardMessage::Producers(vec![backlog.partition], reply);
         let _ = self.shards.queue_of(&backlog.partition).send(message).await;
@@ -373,9 +429,7 @@ impl<'a, E: Env> Uploader<'a, E> {
             .unwrap_or_default()
             .pop()
             .and_then(|(_, it)| it.ok());
-        Ok(state
-            .ok_or(Failure::Passing)?
-            .rows_before(end.position(), DELETED_BATCHES_MAX))
+        state.ok_or(Failure::Passing)
     }
 
     fn new_key(&self, backlog: &Backlog, kind: Kind) -> Result<ObjectKey, Failure> {
@@ -419,4 +473,8 @@ impl<'a, E: Env> Uploader<'a, E> {
             pause(self.env, RETRY_MS).await;
         }
     }
+}
+
+fn page_chunks() -> usize {
+    knob!("chunks in a page": PAGE_CHUNKS, 2..=6)
 }

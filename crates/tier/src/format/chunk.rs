@@ -2,7 +2,7 @@
 //!
 //! The batches form *blocks*, which are read and checked one by one. A block's checksum also covers the
 //! offsets and leader epochs, which that of a batch leaves out. The footer has **every aborted transaction
-//! that overlaps the chunk**, so `read_committed` needs no other object. The last four bytes are the size of
+//! with records in the chunk**, so `read_committed` needs no other object. The last four bytes are the size of
 //! the footer, for tools that have no manifest.
 
 use std::ops::Range;
@@ -159,6 +159,7 @@ pub struct ChunkBuilder {
     footer: Footer,
     epochs: Vec<EpochEntry>,
     from: Offset,
+    first_timestamp: Option<TimestampMs>,
     block_bytes: usize,
 }
 
@@ -172,6 +173,7 @@ impl ChunkBuilder {
             footer: Footer::default(),
             epochs: Vec::new(),
             from,
+            first_timestamp: None,
             block_bytes,
         }
     }
@@ -220,6 +222,7 @@ impl ChunkBuilder {
     fn note(&mut self, header: &BatchHeader, position: usize) -> Result<(), &'static str> {
         let end =
             u32::try_from(position + header.total_size()).map_err(|_| "a chunk is too large")?;
+        self.first_timestamp.get_or_insert(header.max_timestamp);
         let has_room = |it: &&mut BlockEntry| (end - it.position) as usize <= self.block_bytes;
         match self.footer.blocks.last_mut().filter(has_room) {
             Some(block) => {
@@ -269,6 +272,7 @@ impl ChunkBuilder {
             from: self.from,
             end: self.end(),
             bytes: self.bytes.len() as u64,
+            first_timestamp: self.first_timestamp?,
             max_timestamp,
             newest: if max_timestamp.0 >= 0 {
                 Wall(max_timestamp.0)

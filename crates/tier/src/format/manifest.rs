@@ -25,6 +25,8 @@ pub struct Extent {
     pub end: NextOffset,
     /// The size of the batches. In a chunk, the footer follows them.
     pub bytes: u64,
+    /// That of the first batch, for `max.compaction.lag.ms`.
+    pub first_timestamp: TimestampMs,
     pub max_timestamp: TimestampMs,
     /// What `retention.ms` goes by: the largest timestamp, or without one the time of the upload.
     pub newest: Wall,
@@ -37,6 +39,13 @@ impl Extent {
         &extents[extents.partition_point(|it| !offset.is_before(it.end))..]
     }
 
+    /// The positions of the extents that share an offset with `other`.
+    #[must_use]
+    pub fn overlapping(extents: &[Extent], other: &Extent) -> std::ops::Range<usize> {
+        let first = extents.partition_point(|it| !other.from.is_before(it.end));
+        first..extents.partition_point(|it| it.from.is_before(other.end))
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         let IndexRef { id, bytes, crc } = self.index;
         out.put_slice(&id.space.0);
@@ -47,6 +56,7 @@ impl Extent {
         out.put_i64(self.from.0);
         out.put_i64(self.end.0);
         out.put_u64(self.bytes);
+        out.put_i64(self.first_timestamp.0);
         out.put_i64(self.max_timestamp.0);
         out.put_i64(self.newest.0);
     }
@@ -66,6 +76,7 @@ impl Extent {
             from: Offset(cursor.i64()?),
             end: NextOffset(cursor.i64()?),
             bytes: u64::try_from(cursor.i64()?).ok()?,
+            first_timestamp: TimestampMs(cursor.i64()?),
             max_timestamp: TimestampMs(cursor.i64()?),
             newest: Wall(cursor.i64()?),
         };
@@ -98,6 +109,25 @@ impl Page {
         let chunks = cursor.list(Extent::get)?;
         let page = are_consecutive(chunks.iter()).then_some(Page { chunks })?;
         cursor.finish(page)
+    }
+
+    /// Its bytes, and its entry in a manifest. `None` if it has no chunk.
+    #[must_use]
+    pub fn finish(&self, id: ObjectId) -> Option<(Bytes, Extent)> {
+        let (bytes, chunks) = (self.encode(), self.chunks.iter());
+        let extent = Extent {
+            index: IndexRef {
+                id,
+                bytes: bytes.len() as u32,
+                crc: crc32c(&bytes),
+            },
+            end: self.chunks.last()?.end,
+            bytes: chunks.clone().map(|it| it.bytes).sum(),
+            max_timestamp: chunks.clone().map(|it| it.max_timestamp).max()?,
+            newest: chunks.map(|it| it.newest).max()?,
+            ..*self.chunks.first()?
+        };
+        Some((bytes, extent))
     }
 }
 
@@ -168,29 +198,5 @@ impl Manifest {
         for entry in epochs {
             self.epochs.assign(entry.epoch, entry.start);
         }
-    }
-
-    /// Moves the oldest `count` chunks to a page, if there are more. Returns the page for its upload.
-    pub fn split_page(&mut self, count: usize, id: ObjectId) -> Option<Bytes> {
-        if self.chunks.len() <= count {
-            return None;
-        }
-        let page = Page {
-            chunks: self.chunks.drain(..count).collect(),
-        };
-        let (bytes, chunks) = (page.encode(), page.chunks.iter());
-        self.pages.push(Extent {
-            index: IndexRef {
-                id,
-                bytes: bytes.len() as u32,
-                crc: crc32c(&bytes),
-            },
-            from: page.chunks.first()?.from,
-            end: page.chunks.last()?.end,
-            bytes: chunks.clone().map(|it| it.bytes).sum(),
-            max_timestamp: chunks.clone().map(|it| it.max_timestamp).max()?,
-            newest: chunks.map(|it| it.newest).max()?,
-        });
-        Some(bytes)
     }
 }

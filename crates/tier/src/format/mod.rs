@@ -5,6 +5,7 @@
 
 mod chunk;
 mod manifest;
+pub mod offsets;
 pub mod snapshot;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -36,6 +37,13 @@ impl Cursor {
         bytes
             .starts_with(&start)
             .then(|| Cursor(bytes.split_off(start.len())))
+    }
+
+    /// For a format that ends with its own checksum.
+    fn begin_checked(bytes: &Bytes, magic: &[u8; 4]) -> Option<Cursor> {
+        let (content, crc) = bytes.split_last_chunk()?;
+        let cursor = Cursor::begin(bytes.slice(..content.len()), magic)?;
+        (records::crc32c(content) == u32::from_be_bytes(*crc)).then_some(cursor)
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {

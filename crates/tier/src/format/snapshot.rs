@@ -32,11 +32,7 @@ pub fn encode(image: &Image) -> Bytes {
 /// `None` if it is damaged, or has records of a later version.
 #[must_use]
 pub fn decode(bytes: Bytes) -> Option<Image> {
-    let (content, crc) = bytes.split_last_chunk()?;
-    if crc32c(content) != u32::from_be_bytes(*crc) {
-        return None;
-    }
-    let mut cursor = Cursor::begin(bytes.slice(..content.len()), MAGIC)?;
+    let mut cursor = Cursor::begin_checked(&bytes, MAGIC)?;
     let cluster_id: ClusterId = std::str::from_utf8(&cursor.bytes()?).ok()?.parse().ok()?;
     let mut image = Image::new(cluster_id);
     let (end, epoch) = (cursor.i64()?, cursor.i32()?);

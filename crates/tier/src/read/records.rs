@@ -11,7 +11,7 @@ use metadata::bucket::Head;
 use types::{NextOffset, Offset, TopicPartition};
 
 use crate::format::{Extent, Footer, Manifest, Page};
-use crate::{Cache, Lookup, Part, Waiter};
+use crate::{Cache, Lookup, Part, TierError, Waiter};
 
 const AHEAD_BLOCKS_MAX: usize = 32;
 
@@ -70,7 +70,9 @@ impl Cache {
         })
     }
 
-    pub(crate) fn manifest_of(
+    /// # Errors
+    /// See [`Lookup`].
+    pub fn manifest_of(
         &self,
         partition: TopicPartition,
         head: &Head,
@@ -80,6 +82,32 @@ impl Cache {
             Some(index) => self.manifest(Part::manifest(partition, index), waiter),
             None => Ok(Arc::default()),
         }
+    }
+
+    /// All chunks with records from the start of the head on. While the store fails, this takes for ever.
+    ///
+    /// # Errors
+    /// The manifest or a page is missing or damaged.
+    pub async fn chunks(&self, partition: TopicPartition, head: &Head) -> Result<Vec<Extent>, TierError> {
+        let manifest = self.wait(|it| self.manifest_of(partition, head, it)).await?;
+        let pages = Extent::from_offset(&manifest.pages, head.start);
+        let mut chunks = self.chunks_of(partition, pages).await?;
+        chunks.extend(&manifest.chunks);
+        chunks.retain(|it| head.start.is_before(it.end));
+        Ok(chunks)
+    }
+
+    /// The chunks of these pages.
+    ///
+    /// # Errors
+    /// As for [`Cache::chunks`].
+    pub async fn chunks_of(&self, partition: TopicPartition, pages: &[Extent]) -> Result<Vec<Extent>, TierError> {
+        let mut chunks = Vec::new();
+        for page in pages {
+            let part = Part::page(partition, page);
+            chunks.extend(&self.wait(|it| self.index::<Page>(part, it)).await?.chunks);
+        }
+        Ok(chunks)
     }
 
     fn chunk_at(

@@ -58,6 +58,8 @@ pub(super) struct Poll<E: Env> {
     pub(super) catch_up_bytes: usize,
     pub(super) deadline: Mono,
     pub(super) wait_ms_max: i64,
+    /// Replaces both while a partition waits for the bucket (`remote.fetch.max.wait.ms`).
+    pub(super) bucket_deadline: Mono,
     /// The partitions that it has asked so far.
     pub(super) wanted: Vec<Wanted>,
     /// For a fetch without a session: its partitions can rest while the metadata are at this offset.
@@ -110,13 +112,17 @@ impl<E: Env> Poll<E> {
             let urgent = answers.iter().any(FetchAnswer::is_urgent);
             let ready = answers.iter().map(FetchAnswer::bytes_ready);
             let is_enough = ready.fold(0, usize::saturating_add) >= self.bytes_min;
-            if self.wait_ms_max <= 0 || !has_partitions || urgent || is_enough {
+            let (may_wait, deadline) = match answers.iter().any(|it| it.awaits_bucket) {
+                true => (true, self.bucket_deadline),
+                false => (self.wait_ms_max > 0, self.deadline),
+            };
+            if !may_wait || !has_partitions || urgent || is_enough {
                 break;
             }
-            let enough = waited_enough(&self.context.env, self.held.account(), self.deadline);
+            let enough = waited_enough(&self.context.env, self.held.account(), deadline);
             let pause_ms = (asked_in_vain / PARTITIONS_PER_PAUSE_MS) as i64;
             let pause_ms = pause_ms
-                .min(self.wait_ms_max / PAUSES_MIN)
+                .min(self.wait_ms_max.max(0) / PAUSES_MIN)
                 .min(PAUSE_MS_MAX);
             let opens = self.throttled_until(&answers);
             let news = async {

@@ -16,7 +16,7 @@ keys! {
     hidden "ottla.objects.request.timeout.ms" Long "30000" [Between(1, 3600000)] Low ReadOnly
         "How long a request to the bucket may take. An upload may take four times as long." Implemented;
     hidden "ottla.objects.snapshot.interval.ms" Long "60000" [AtLeast(1)] Low ClusterWide
-        "How often the active controller uploads the metadata, if they have changed, and how often each broker uploads the offsets of its groups." Implemented;
+        "How often the active controller uploads the metadata, and each broker the offsets of its groups." Implemented;
     hidden "ottla.objects.snapshot.retention.ms" Long "3600000" [AtLeast(0)] Low ClusterWide
         "How long the bucket keeps older metadata, and with them the objects of deleted records." Implemented;
     hidden "ottla.objects.sweep.interval.ms" Long "600000" [AtLeast(1)] Low ClusterWide
