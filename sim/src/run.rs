@@ -190,6 +190,7 @@ fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, Wo
     drop(inner);
     let mut exercised = history.exercises();
     exercised.extend(world.strikes());
+    exercised.extend(history.bucket().iter().flat_map(Bucket::strikes));
     (
         Outcome {
             exercised,

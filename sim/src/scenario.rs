@@ -74,7 +74,7 @@ pub struct Scenario {
     pub queue: Option<crate::workloads::queue::Queue>,
     /// With these, everybody has to log in, and ACLs and quotas count.
     pub tenants: Option<crate::workloads::tenants::Tenants>,
-    /// With it, the topics of the pipeline and the queue are tiered, unless they are compacted.
+    /// With it, the topics of the pipeline and the queue are tiered, and so are those of admin clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bucket: Option<Bucket>,
     /// The constants of `knob!` that are tiny, by their names.
@@ -91,11 +91,15 @@ pub const TIERED: &str = "remote.storage.enable";
 /// The bucket that the nodes share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Bucket {
     /// The usual time of a request.
     pub latency_ms: u64,
     /// Whether requests are slow, fail, take effect late, or return damaged bytes. The schedule decides how often.
     pub faults: bool,
+    /// Whether a client switches the tiering of topics, and their uploads.
+    #[serde(default)]
+    pub switches: bool,
 }
 
 /// What happens to each node before everything is read back.

@@ -42,7 +42,9 @@ pub async fn for_restore(
                 continue;
             };
             let partitions = all.entry((it.group, topic.name.clone())).or_default();
-            let offset = partitions.entry(it.partition.partition.0).or_insert(head.start);
+            let offset = partitions
+                .entry(it.partition.partition.0)
+                .or_insert(head.start);
             if key.valid_from <= snapshot.written_at {
                 *offset = it.offset.min(head.end.position()).max(head.start);
             }

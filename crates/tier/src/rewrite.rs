@@ -41,7 +41,11 @@ impl Limits {
     /// The first chunks that are worth a merge. None of them has more than half of their bytes, so a
     /// record is rewritten only a few times. Compacted chunks are not mixed with others.
     #[must_use]
-    pub fn small_chunks<'a>(&self, chunks: &'a [Extent], compacted: Offset) -> Option<&'a [Extent]> {
+    pub fn small_chunks<'a>(
+        &self,
+        chunks: &'a [Extent],
+        compacted: Offset,
+    ) -> Option<&'a [Extent]> {
         let count_min = knob!("chunks in a merge": MERGED_MIN, 2..=4);
         (0..chunks.len()).find_map(|first| {
             let (rest, mut count, mut bytes) = (&chunks[first..], 0, 0);
@@ -112,14 +116,20 @@ impl Draft {
         }
         self.sources.push(source);
         let aborted = footer.aborted.iter();
-        self.aborted = aborted.map(|it| ((it.producer_id, it.last_offset), *it)).collect();
+        self.aborted = aborted
+            .map(|it| ((it.producer_id, it.last_offset), *it))
+            .collect();
     }
 
     /// Adds what `filter` leaves of a block, or without one all of it.
     ///
     /// # Errors
     /// A batch is damaged. Drop the draft then.
-    pub fn add(&mut self, block: &Block, mut filter: Option<&mut Filter>) -> Result<(), &'static str> {
+    pub fn add(
+        &mut self,
+        block: &Block,
+        mut filter: Option<&mut Filter>,
+    ) -> Result<(), &'static str> {
         for batch in Batches::new(block.bytes().clone()) {
             let batch: Batch = batch.map_err(|_| "a batch is damaged")?;
             match (filter.as_mut()).map_or(Decision::Keep, |it| it.decide(&batch)) {
@@ -157,12 +167,17 @@ impl Draft {
         let newest = self.sources.iter().map(|it| it.newest).max();
         let chunk = self.builder.finish(ObjectId::default(), Wall(0));
         let (mut chunk, newest) = (chunk.zip(newest))
-            .filter(|(chunk, _)| self.sources.last().is_some_and(|it| it.end == chunk.extent.end))
+            .filter(|(chunk, _)| {
+                self.sources
+                    .last()
+                    .is_some_and(|it| it.end == chunk.extent.end)
+            })
             .ok_or("a chunk lacks its last batch")?;
         chunk.extent.newest = newest;
         let footer = (chunk.bytes).slice(chunk.extent.bytes as usize..chunk.bytes.len() - 4);
         Ok(Rewritten {
-            is_unchanged: self.sources.len() == 1 && Footer::decode(footer) == Some(self.first_footer),
+            is_unchanged: self.sources.len() == 1
+                && Footer::decode(footer) == Some(self.first_footer),
             sources: self.sources,
             chunk,
         })

@@ -149,7 +149,8 @@ async fn sweep<E: Env>(
         return Ok(());
     };
     let interval_ms = image.broker_config().objects.snapshot_interval_ms;
-    let offsets_from = (oldest.written_at.0).saturating_sub(interval_ms.saturating_mul(OFFSETS_KEPT));
+    let offsets_from =
+        (oldest.written_at.0).saturating_sub(interval_ms.saturating_mul(OFFSETS_KEPT));
     let oldest = bucket.read_snapshot(*oldest).await?;
     bucket
         .delete(&Vec::from_iter(
@@ -177,7 +178,9 @@ async fn sweep<E: Env>(
                         judges[first].is_garbage(key).await && judges[1].is_garbage(key).await
                     }
                     Some(Key::Snapshot(key)) => adopts && spaces.earlier.contains(&key.space),
-                    Some(Key::Offsets(key)) => key.space != spaces.own || key.valid_from.0 < offsets_from,
+                    Some(Key::Offsets(key)) => {
+                        key.space != spaces.own || key.valid_from.0 < offsets_from
+                    }
                     None => mutant!("OBJ-sweeps-foreign-keys"),
                 };
                 garbage.extend(is_garbage.then_some(object.key));

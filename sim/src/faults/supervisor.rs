@@ -231,6 +231,7 @@ impl Site {
         disks::give_back(world, self, self.fragile());
         world.heal();
         self.history.bucket().inspect(|it| it.heal());
+        self.history.lock().bring_back_objects(None);
     }
 
     /// Moves a node's wall clock.

@@ -82,7 +82,7 @@ pub struct Inner {
     /// The committed metadata. It stays behind if the only copy is damaged.
     pub catalog: Catalog,
     /// The bucket, if the nodes have one.
-    pub tiers: Option<crate::oracles::bucket::Tiers>,
+    pub(crate) tiers: Option<crate::oracles::bucket::Tiers>,
     /// The tables, by topic.
     pub tables: BTreeMap<String, Rows>,
     /// Notified when a record with `acks=1` is acknowledged, and consumers must see it at once.
@@ -93,7 +93,7 @@ pub struct Inner {
     specifications: [steps::Specifications; 2],
     topics: BTreeMap<Uuid, TopicFacts>,
     by_name: BTreeMap<String, Uuid>,
-    deleted_before: BTreeMap<TopicPartition, i64>,
+    pub(crate) deleted_before: BTreeMap<TopicPartition, i64>,
     faulty: BTreeMap<TopicPartition, Vec<(i64, i64)>>,
     nodes: BTreeMap<BrokerId, Node>,
     damaged_leaders: damaged_leaders::Replicas,
@@ -216,7 +216,7 @@ impl Inner {
     }
 
     /// Whether records of a partition can be missing although nobody deleted them.
-    fn may_have_gone(&mut self, at: TopicPartition) -> bool {
+    pub(crate) fn may_have_gone(&mut self, at: TopicPartition) -> bool {
         let harmed = self.harmed(at);
         let retention = (self.topics.get(&at.topic_id)).is_none_or(|topic| topic.retention);
         harmed.any || retention

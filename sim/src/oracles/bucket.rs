@@ -14,11 +14,12 @@ use partition::{Control, Marker};
 use records::{Batch, Batches};
 use tier::Part;
 use tier::format::{Extent, Footer, Manifest, Page, snapshot};
-use tier::key::{self, Key};
-use types::{BrokerId, Offset, TopicPartition};
+use tier::key::{self, Key, SnapshotKey};
+use types::{BrokerId, Offset, TopicPartition, Uuid};
 use world::objects::Bucket;
 
 use super::log::show;
+use super::table::Update;
 use crate::history::{Inner, METADATA};
 use crate::oracles::about;
 
@@ -32,6 +33,13 @@ pub struct Tiers {
     checked: BTreeSet<String>,
     /// Keys that somebody else has written.
     foreign: Vec<String>,
+    /// The objects that a fault has taken for a while.
+    lost: Objects,
+    has_lost: bool,
+    /// The partitions that have got records while they were not tiered.
+    untiered: BTreeSet<TopicPartition>,
+    /// The newest snapshot so far.
+    snapshot: Option<(SnapshotKey, Option<Image>)>,
     /// The replicas that know that they are elected.
     elected: BTreeSet<(BrokerId, TopicPartition)>,
     /// Those of them that start anew after the bucket's records, with the producers that they must get.
@@ -52,9 +60,44 @@ impl Tiers {
             bucket,
             checked: BTreeSet::new(),
             foreign: Vec::new(),
+            lost: Objects::new(),
+            has_lost: false,
+            untiered: BTreeSet::new(),
+            snapshot: None,
             elected: BTreeSet::new(),
             restarting: BTreeMap::new(),
         }
+    }
+
+    /// With those that will come back.
+    pub(crate) fn objects(&self) -> Objects {
+        let mut objects = self.bucket.objects();
+        objects.extend(self.lost.clone());
+        objects
+    }
+
+    /// The metadata that a restore would give a new cluster. The error says why it would fail.
+    fn restored(&mut self, objects: &Objects, image: &Image) -> Option<Result<Image, String>> {
+        let own = image.spaces()?.own;
+        let snapshots = objects
+            .iter()
+            .filter_map(|(key, bytes)| match Key::parse(key)? {
+                Key::Snapshot(key) if key.space == own => Some((key, bytes)),
+                _ => None,
+            });
+        let (key, bytes) = snapshots.max_by_key(|(key, _)| *key)?;
+        if self
+            .snapshot
+            .as_ref()
+            .is_none_or(|(known, _)| known.end != key.end)
+        {
+            let restore =
+                |old| tier::restore::image(&old, image.cluster_id(), BrokerId(1), Uuid([1; 16]));
+            let new = snapshot::decode(bytes.clone()).and_then(|it| restore(it).ok());
+            self.snapshot = Some((key, new));
+        }
+        let (_, new) = self.snapshot.clone()?;
+        Some(new.ok_or_else(|| format!("{key} cannot be restored")))
     }
 
     /// Puts keys into the cluster's own folder that look much like its garbage.
@@ -121,18 +164,35 @@ fn content(objects: &Objects, at: TopicPartition, chunk: &Extent) -> (Vec<Batch>
     )
 }
 
-fn newest_snapshot(objects: &Objects, image: &Image) -> Option<Image> {
-    let own = image.spaces()?.own;
-    let snapshots = objects
-        .iter()
-        .filter_map(|(key, bytes)| match Key::parse(key)? {
-            Key::Snapshot(key) if key.space == own => Some((key, bytes)),
-            _ => None,
-        });
-    snapshot::decode(snapshots.max_by_key(|(key, _)| *key)?.1.clone())
-}
-
 impl Inner {
+    /// The first offset that clients can read, if no replica is behind with its deletions.
+    pub(crate) fn log_start(&self, at: TopicPartition) -> i64 {
+        let local = Offset(self.registers.get(&at).map_or(0, |it| it.log_start()));
+        let head = self.catalog.image.head(at);
+        head.map_or(local, |it| it.log_start(local)).0
+    }
+
+    /// Takes an object that a head names out of the bucket. Returns its key.
+    pub(crate) fn lose_object(&mut self, number: usize) -> Option<String> {
+        let tiers = self.tiers.as_mut()?;
+        let mut objects = tiers.bucket.objects();
+        let all =
+            (self.catalog.image.heads()).filter_map(|(at, head)| named(&objects, at, head).ok());
+        let keys = Vec::from_iter(all.flat_map(|it| it.keys));
+        let key = keys.get(number.checked_rem(keys.len())?)?;
+        tiers.has_lost |= tiers.bucket.lose(key);
+        tiers.lost.extend(objects.remove_entry(key));
+        Some(key.clone())
+    }
+
+    /// Brings back one lost object, or all.
+    pub(crate) fn bring_back_objects(&mut self, only: Option<&String>) {
+        let Some(tiers) = &mut self.tiers else { return };
+        for (key, bytes) in (tiers.lost).extract_if(.., |key, _| only.is_none_or(|it| it == key)) {
+            tiers.bucket.insert(&key, bytes);
+        }
+    }
+
     /// Whether the checks have all committed metadata. With damage they can stay behind.
     fn knows_heads(&mut self) -> bool {
         let committed = self
@@ -148,23 +208,40 @@ impl Inner {
     pub(crate) fn check_tiered_log(&mut self, node: BrokerId, at: TopicPartition, seen: &Seen) {
         let _about = about::partition(at);
         let Some(head) = self.catalog.image.head(at).copied() else {
+            if let (Some(tiers), Seen::Appended { .. }) = (&mut self.tiers, seen) {
+                tiers.untiered.insert(at);
+            }
             return;
         };
         let is_known = self.knows_heads() && !self.harmed(at).any;
+        // A replica that does not know yet that its topic is tiered deletes as it did before.
+        let is_switched = self
+            .tiers
+            .as_ref()
+            .is_some_and(|it| it.untiered.contains(&at));
+        let may_go = match self.may_have_gone(at) {
+            _ if !is_switched => 0,
+            true if head.manifest.is_none() => i64::MAX,
+            true => head.unprotected_end.0,
+            false => self.deleted_before.get(&at).copied().unwrap_or(0),
+        };
+        let _about = about::partition(at);
         let Some(tiers) = &mut self.tiers else { return };
         let end = head.start.max(head.end.position());
         match *seen {
             Seen::Assigned { leader, .. } if leader == node => tiers.elected.extend([(node, at)]),
             Seen::Assigned { .. } => tiers.elected.retain(|it| *it != (node, at)),
-            Seen::LogStart { log_start, .. } if is_known => {
-                self.judge.check("O1", log_start <= end, || {
+            Seen::LogStart { log_start, .. } if is_known => self.judge.check(
+                "O1",
+                log_start <= end || log_start.0 <= may_go,
+                || {
                     format!(
                         "{} on node {} starts at offset {log_start}, but the bucket has {head:?}",
                         show(at),
                         node.0
                     )
-                })
-            }
+                },
+            ),
             Seen::Appended {
                 base_offset,
                 leader_epoch,
@@ -188,7 +265,8 @@ impl Inner {
                     named(&tiers.bucket.objects(), at, &head).map(|it| it.manifest.producers);
                 tiers.restarting.extend(
                     rows.ok()
-                        .filter(|_| is_known)
+                        // Without its manifest, a leader goes on without the producers.
+                        .filter(|_| is_known && !tiers.has_lost)
                         .map(|it| ((node, at), (end, it))),
                 );
                 *self
@@ -235,7 +313,7 @@ impl Inner {
         };
         let image = self.catalog.image.clone();
         tiers.add_foreign_keys(&image);
-        let (objects, reused) = (tiers.bucket.objects(), tiers.bucket.reused_keys());
+        let (objects, reused) = (tiers.objects(), tiers.bucket.reused_keys());
         self.judge.check("O3", reused.is_empty(), || {
             let _about = reused.iter().next().map(|key| about::object(key));
             format!("{reused:?} got two contents")
@@ -246,10 +324,11 @@ impl Inner {
             format!("the foreign key {gone:?} was deleted")
         });
         if self.knows_heads() {
-            for (invariant, image) in [
-                ("O7", newest_snapshot(&objects, &image)),
-                ("O3", Some(image)),
-            ] {
+            let restored = tiers.restored(&objects, &image).transpose();
+            self.judge.check("O7", restored.is_ok(), || {
+                restored.clone().err().unwrap_or_default()
+            });
+            for (invariant, image) in [("O7", restored.ok().flatten()), ("O3", Some(image))] {
                 for (at, head) in image.iter().flat_map(Image::heads) {
                     let _about = about::partition(at);
                     let found = named(&objects, at, head);
@@ -291,6 +370,9 @@ impl Inner {
         }
         *self.exercised.entry("chunk-checked").or_default() += 1;
         let contents = Vec::from_iter(chunks.iter().map(|it| content(objects, at, it)));
+        let topic = self.catalog.image.topic_by_id(at.topic_id);
+        let is_compacted = topic.is_none_or(|it| it.config.compacts());
+        self.check_keys(at, head, &contents);
         // For each producer with an open transaction: the chunks that have its batches.
         let mut open: BTreeMap<i64, Vec<(usize, i64)>> = BTreeMap::new();
         for (index, (batches, _)) in contents.iter().enumerate() {
@@ -301,13 +383,19 @@ impl Inner {
                 let is_committed = self
                     .registers
                     .get(&at)
-                    .is_some_and(|it| it.has_committed(header));
-                let follows = base <= next && batch.verify_crc().is_ok();
+                    .is_some_and(|it| match is_compacted {
+                        true => it.committed_epoch(base.0) == Some(header.leader_epoch.0),
+                        false => it.has_committed(header),
+                    });
+                let follows = (base <= next || is_compacted) && batch.verify_crc().is_ok();
                 self.judge.check("O2", is_committed && follows, || {
                     let _about = about::record(at, next.0);
                     format!("a chunk of {} has {header:?} for offset {next}, which is not what was committed", show(at))
                 });
                 next = header.next_offset().position();
+                if header.records_count == 0 {
+                    continue;
+                }
                 match storage::batch_meta::of_batch(header, batch.bytes()).control {
                     Some(Control::EndTransaction { marker, .. }) => {
                         for (chunk, offset) in open.remove(&producer).unwrap_or_default() {
@@ -332,6 +420,35 @@ impl Inner {
         }
     }
 
+    /// O6: compaction can leave nothing of a deleted key, but never an older value.
+    fn check_keys(&mut self, at: TopicPartition, head: &Head, contents: &[(Vec<Batch>, Footer)]) {
+        let rows = self
+            .catalog
+            .name(at.topic_id)
+            .and_then(|it| self.tables.get(it));
+        let Some(rows) = rows.filter(|_| head.has_records() && !self.ledger.has_lost(&at)) else {
+            return;
+        };
+        let batches = contents.iter().flat_map(|(batches, _)| batches);
+        let records = batches
+            .flat_map(|it| it.records(16 << 20))
+            .flatten()
+            .flatten();
+        let retained = records.filter(|it| it.offset >= head.start);
+        let newest =
+            BTreeMap::from_iter(retained.map(|it| (it.key.unwrap_or_default(), it.offset)));
+        let is_revived =
+            |(offset, it): &(&Offset, &Update)| newest.get(&it.key).is_some_and(|it| it < *offset);
+        let revived = rows
+            .acked_in(head.start..head.end.position())
+            .find(is_revived);
+        self.judge.check("O6", revived.is_none(), || {
+            let (offset, update) = revived.expect("it has failed");
+            let old = newest[&update.key];
+            format!("the bucket of {} lacks {update:?} at offset {offset}, and has its key at offset {old}", show(at))
+        });
+    }
+
     /// The records that wait for their upload, and the objects that wait for a sweep.
     pub(crate) fn bucket_backlog(&mut self) -> Vec<String> {
         let objects = self.tiers.as_ref().map(|it| it.bucket.objects());
@@ -344,7 +461,10 @@ impl Inner {
         let mut needed = Vec::new();
         for (at, head) in image.heads() {
             let committed = self.registers.get(&at).map_or(0, |it| it.committed_end());
-            if head.end.0.max(head.start.0) < committed {
+            let tiering = image
+                .topic_by_id(at.topic_id)
+                .and_then(|it| it.config.tiering);
+            if head.end.0.max(head.start.0) < committed && tiering.is_some_and(|it| it.uploads) {
                 waiting.push(format!(
                     "{} to upload up to offset {committed}, after {head:?}",
                     show(at)

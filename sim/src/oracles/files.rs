@@ -83,7 +83,8 @@ pub fn compare_tables(world: &World, site: &Site, scenario: &Scenario) {
         else {
             continue;
         };
-        if history.lock().ledger.has_lost(&at) {
+        // The replicas of a tiered table have only its newest records.
+        if history.lock().ledger.has_lost(&at) || history.lock().catalog.image.head(at).is_some() {
             continue;
         }
         let copies: Vec<_> = site

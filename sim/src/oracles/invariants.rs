@@ -265,6 +265,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "The bucket has each object that a head names, and each key that somebody else has written. No key gets two contents."),
     invariant("O5", "bucket-gives-producers",
         "A leader that starts anew after the records in the bucket knows their producers."),
+    invariant("O6", "bucket-revives-no-key",
+        "The newest record of a key in the bucket is never older than an acknowledged update that the bucket covers."),
     invariant("O7", "snapshot-is-a-prefix",
         "The bucket has each object that its newest snapshot of the metadata names, so a restore gives a prefix of each partition."),
     invariant("O8", "bucket-catches-up",

@@ -81,6 +81,14 @@ impl Rows {
         self.acked.extend(offset.map(|offset| (offset, update)));
     }
 
+    /// The acknowledged updates in a range of offsets.
+    pub(crate) fn acked_in(
+        &self,
+        offsets: std::ops::Range<Offset>,
+    ) -> impl Iterator<Item = (&Offset, &Update)> {
+        self.acked.range(offsets)
+    }
+
     /// The last acknowledged offset.
     #[must_use]
     pub fn last_acked(&self) -> Option<Offset> {

@@ -4,7 +4,7 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::text;
 use crate::cluster::has_full_disk;
-use crate::faults::kinds::BucketOutage;
+use crate::faults::kinds::{BucketOutage, LoseObject};
 use crate::faults::{Planned, Target};
 use crate::scenario::{Bucket, Scenario, TIERED};
 
@@ -17,6 +17,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario.bucket = Some(Bucket {
         latency_ms: rng.magnitude(1, 60),
         faults: rng.coin(),
+        switches: rng.chance(250_000),
     });
     let cluster = &mut scenario.cluster;
     cluster.segment_bytes_max = cluster
@@ -38,18 +39,37 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         rng.magnitude(1, 2_000),
     );
     set("ottla.objects.sweep.interval.ms", rng.magnitude(200, 2_000));
+    set("remote.fetch.max.wait.ms", rng.magnitude(20, 500));
     if rng.chance(300_000) {
         // Also the active segment goes.
         set("log.local.retention.ms", rng.magnitude(100, 1_000));
     }
+    let backoff = cluster.configs.entry("log.cleaner.backoff.ms".to_owned());
+    backoff.or_insert(text(rng.magnitude(200, 2_000)));
+    for table in &mut scenario.tables {
+        table.configs.insert(TIERED.to_owned(), text(true));
+    }
+    // The archivist makes the other topics tiered when they already have records.
+    let switches = scenario.bucket.is_some_and(|it| it.switches);
     for (index, topic) in scenario.topics.iter_mut().enumerate() {
-        if index == 0 || rng.chance(700_000) {
+        if (index == 0 && !switches) || rng.coin() {
             topic.configs.insert(TIERED.to_owned(), text(true));
             if rng.chance(200_000) && !topic.synced {
                 // The leader can lose what it has uploaded.
                 topic.configs.insert("segment.ms".to_owned(), text(100));
             }
         }
+    }
+    if rng.chance(200_000) {
+        let loss = LoseObject {
+            object: rng.index(1_000),
+            ms: rng.magnitude(300, 4_000),
+        };
+        scenario.faults.push(Planned {
+            at_ms: rng.between(scenario.storm_ms / 2, scenario.storm_ms),
+            on: Target::All,
+            fault: loss.into(),
+        });
     }
     for _ in 0..rng.below(3) {
         let outage = BucketOutage {

@@ -195,7 +195,10 @@ async fn create(
     partitions: usize,
 ) -> Option<Topic> {
     client.history.lock().admin.creating(&name, partitions);
-    let new = NewTopic::new(name.as_str()).partitions(partitions as i32);
+    let mut new = NewTopic::new(name.as_str()).partitions(partitions as i32);
+    if client.scenario.bucket.is_some() {
+        new = new.config(scenario::TIERED, "true");
+    }
     match admin.create_topics(&[new], false).await {
         Ok(answers) => {
             for (_, answer) in answers {
@@ -235,6 +238,18 @@ pub(super) async fn renew_at_starts(
             client.pause(dice, 20).await;
         };
         next = renew(client, admin, topic, start).await;
+    }
+}
+
+/// Makes a topic with a record, and renews it after `moment`.
+pub(super) async fn create_and_renew(
+    client: &Client,
+    admin: &mut client::Admin<SimEnv>,
+    name: String,
+    moment: impl Future<Output = ()>,
+) {
+    if let Some(topic) = create(client, admin, name, 1).await {
+        renew(client, admin, topic, moment).await;
     }
 }
 

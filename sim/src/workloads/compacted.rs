@@ -29,12 +29,7 @@ pub(super) async fn read_batches(client: &Client, name: &str) -> client::Result<
         retention: false,
     };
     let at = crate::history::partition_of(id, 0);
-    let start = client
-        .history
-        .lock()
-        .registers
-        .get(&at)
-        .map_or(0, |it| it.log_start());
+    let start = client.history.lock().log_start(at);
     let (mut batches, mut position, mut empty_answers) = (Vec::new(), start, 0);
     while empty_answers < EMPTY_ANSWERS_MAX {
         let answer = fetch(client, &mut cluster, &topic, 0, position).await?;

@@ -1,6 +1,7 @@
 //! The clients. Each kind has a file, and each client has its own machine and can be killed.
 
 pub mod admin;
+mod archivist;
 pub mod audit;
 mod compacted;
 pub mod consume;
@@ -51,6 +52,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     pipeline::WORKLOAD,
     queue::WORKLOAD,
     tenants::WORKLOAD,
+    archivist::WORKLOAD,
 ];
 
 /// What the simulator must know of a kind of client. Its parameters are a field of [`Scenario`].

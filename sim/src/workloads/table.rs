@@ -527,7 +527,7 @@ impl<'a> Keeper<'a> {
         let Some((log_start, committed)) = inner
             .registers
             .get(&at)
-            .map(|it| (Offset(it.log_start()), Offset(it.committed_end())))
+            .map(|it| (Offset(inner.log_start(at)), Offset(it.committed_end())))
         else {
             return false;
         };

@@ -120,7 +120,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let session_end = call.peer.sasl.as_ref().and_then(|it| it.end());
     let wait_ms_max = config.limits.fetch_wait_ms(request.max_wait_ms);
     let deadline = arrived.after_ms(wait_ms_max);
-    let bucket_deadline = arrived.after_ms(call.context.image().broker_config().objects.fetch_wait_ms);
+    let bucket_deadline =
+        arrived.after_ms(call.context.image().broker_config().objects.fetch_wait_ms);
     if counts_as_copied && let Requester::Follower(follower) = requester {
         let contacts = &call.context.shards.replication.contacts;
         contacts.follower_fetches(follower.id, deadline, &call.context.image());

@@ -310,28 +310,28 @@ impl<E: Env> Monitor<E> {
     }
 }
 
-    /// The answer of each coordinator.
-    pub(crate) async fn groups<E: Env>(context: &Context<E>) -> Vec<Option<GroupSamples>> {
-        let env = &context.env;
-        let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
-        let partitions = context.coordinators.led_partitions(OFFSETS_TOPIC);
-        let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
-        for partition in partitions {
-            let request = SampleGroups { idle_max };
-            let asking = context.coordinators.ask_group(Ok(partition), None, request);
-            asked.push_back(within(env, ANSWER_MS, asking.flatten()));
-            // One at a time, or commits and transactions would wait behind all of them. An answer
-            // that takes longer probably waits for a commit.
-            let answered = async {
-                while let Some(answer) = asked.next().await {
-                    answers.push(answer);
-                }
-            };
-            within(env, TURN_MS, answered).await;
-        }
-        answers.extend(asked.collect::<Vec<_>>().await);
-        answers.into_iter().map(|it| it?.ok()).collect()
+/// The answer of each coordinator.
+pub(crate) async fn groups<E: Env>(context: &Context<E>) -> Vec<Option<GroupSamples>> {
+    let env = &context.env;
+    let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
+    let partitions = context.coordinators.led_partitions(OFFSETS_TOPIC);
+    let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
+    for partition in partitions {
+        let request = SampleGroups { idle_max };
+        let asking = context.coordinators.ask_group(Ok(partition), None, request);
+        asked.push_back(within(env, ANSWER_MS, asking.flatten()));
+        // One at a time, or commits and transactions would wait behind all of them. An answer
+        // that takes longer probably waits for a commit.
+        let answered = async {
+            while let Some(answer) = asked.next().await {
+                answers.push(answer);
+            }
+        };
+        within(env, TURN_MS, answered).await;
     }
+    answers.extend(asked.collect::<Vec<_>>().await);
+    answers.into_iter().map(|it| it?.ok()).collect()
+}
 
 /// `None` if a shard does not answer.
 pub(crate) async fn replicas<E: Env>(context: &Context<E>) -> Option<Replicas> {

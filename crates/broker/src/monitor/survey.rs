@@ -90,7 +90,7 @@ impl<E: Env> Monitor<E> {
                 asked.push(self.commits_at(image, broker.id));
             }
         }
-        let (here, there) = join(self.groups(), join_all(asked)).await;
+        let (here, there) = join(super::groups(&self.context), join_all(asked)).await;
         let mut commits: Vec<Commit> = there.into_iter().flatten().flatten().collect();
         let mut here = Vec::from_iter(here.into_iter().flatten().flat_map(|it| it.groups));
         let shares = shares::add_offsets(&self.context, &mut here).await;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use env::{Clock, Entropy, Env, ObjectStore};
 use flow::wait::pause;
+use metadata::Image;
 use rand_core::Rng;
+use shard::{Tiers, Uploads};
 use tier::format::offsets::{self, GroupOffset};
 use tier::key::OffsetsKey;
-use types::Wall;
-use metadata::Image;
-use shard::{Tiers, Uploads};
 use tier::{Bucket, Cache, Downloads};
+use types::Wall;
 
 use super::tasks::Tasks;
 use crate::config::Roles;
@@ -69,13 +69,22 @@ impl BucketTasks {
                 .run(&cluster.env, || rate().cast_unsigned())
                 .await;
         });
-        tasks.spawn("bucket-offsets", upload_offsets(context.clone(), self.tiers.cache.bucket.clone()));
+        tasks.spawn(
+            "bucket-offsets",
+            upload_offsets(context.clone(), self.tiers.cache.bucket.clone()),
+        );
         let context = context.clone();
         tasks.spawn("bucket-uploads", async move {
             let controller = &context.cluster.controller;
             let ask = |request| async move { controller.ask(request).await.ok() };
             (self.uploads)
-                .run(&context.env, &context.shards, &context.reader, context.config.limits.decompressed_bytes_max, ask)
+                .run(
+                    &context.env,
+                    &context.shards,
+                    &context.reader,
+                    context.config.limits.decompressed_bytes_max,
+                    ask,
+                )
                 .await;
         });
     }
@@ -94,7 +103,8 @@ async fn upload_offsets<E: Env>(context: Arc<Context<E>>, bucket: Arc<Bucket>) {
         let (image, mut all) = (context.image(), Vec::new());
         for group in samples.into_iter().flatten().flat_map(|it| it.groups) {
             for (topic, partitions) in group.offsets {
-                let Some(topic) = image.topic(&topic).filter(|it| it.config.tiering.is_some()) else {
+                let Some(topic) = image.topic(&topic).filter(|it| it.config.tiering.is_some())
+                else {
                     continue;
                 };
                 all.extend(partitions.into_iter().map(|(index, offset)| GroupOffset {

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use env::Env;
-use metadata::{Image, TopicConfig};
 use metadata::bucket::Head;
+use metadata::{Image, TopicConfig};
 use partition::{Cut, Input, Isolation};
 use tier::Part;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant, sometimes};

@@ -70,7 +70,9 @@ impl<E: Env> Rewriter<'_, E> {
                     continue;
                 };
                 let rest = match before.remove(&backlog.partition) {
-                    Some(Rest::Done(version)) if version == head.version && !is_dirty(backlog, &head) => {
+                    Some(Rest::Done(version))
+                        if version == head.version && !is_dirty(backlog, &head) =>
+                    {
                         Some(Rest::Done(version))
                     }
                     Some(Rest::Until(at)) if env.clock().mono() < at => Some(Rest::Until(at)),
@@ -79,7 +81,11 @@ impl<E: Env> Rewriter<'_, E> {
                 rests.extend(rest.map(|it| (backlog.partition, it)));
             }
             let backoff_ms = self.image().broker_config().log_cleaner.backoff_ms;
-            pause(env, if has_worked { 0 } else { backoff_ms }.max(BACKOFF_MS_MIN)).await;
+            pause(
+                env,
+                if has_worked { 0 } else { backoff_ms }.max(BACKOFF_MS_MIN),
+            )
+            .await;
         }
     }
 
@@ -109,10 +115,20 @@ impl<E: Env> Rewriter<'_, E> {
     async fn pass(&self, backlog: &Backlog, head: Head) -> Result<bool, Failure> {
         let (cache, id) = (self.uploader.cache, backlog.partition);
         let cleaner = self.image().broker_config().log_cleaner;
-        let compaction = settings(&backlog.config).filter(|_| cleaner.enable && is_dirty(backlog, &head));
+        let compaction =
+            settings(&backlog.config).filter(|_| cleaner.enable && is_dirty(backlog, &head));
         if let Some(config) = compaction {
-            let (chunks, now) = (cache.chunks(id, &head).await?, self.uploader.env.clock().wall());
-            let dirt = Dirt::find(chunks.iter(), head.local_start_min(), head.end, now, &config);
+            let (chunks, now) = (
+                cache.chunks(id, &head).await?,
+                self.uploader.env.clock().wall(),
+            );
+            let dirt = Dirt::find(
+                chunks.iter(),
+                head.local_start_min(),
+                head.end,
+                now,
+                &config,
+            );
             if dirt.is_due(&config) {
                 let stream = id.partition.0 as u64;
                 let mut random = self.uploader.env.entropy().stream("compaction", stream);
@@ -123,7 +139,11 @@ impl<E: Env> Rewriter<'_, E> {
                     // A replica that returns gets the history of the bucket.
                     is_fully_replicated: true,
                     producers: self.uploader.producers(backlog).await?,
-                    key_bytes_max: match self.uploader.env.buggify("compaction has no memory for keys") {
+                    key_bytes_max: match self
+                        .uploader
+                        .env
+                        .buggify("compaction has no memory for keys")
+                    {
                         true => 0,
                         false => cleaner.dedupe_buffer_size / cleaner.threads.max(1),
                     },
@@ -167,14 +187,23 @@ impl<E: Env> Rewriter<'_, E> {
                     batches.for_each(|it| filter.add_keys(&it, from));
                     filter
                 };
-                filter = self.uploader.env.spawner().offload("compaction", add_keys).await;
+                filter = self
+                    .uploader
+                    .env
+                    .spawner()
+                    .offload("compaction", add_keys)
+                    .await;
             }
             if !filter.finish_keys(chunk.end) {
                 break;
             }
         }
         let mapped = filter.mapped();
-        let chunks = if mutant!("OBJ-compacts-new-chunks") { dirty } else { chunks };
+        let chunks = if mutant!("OBJ-compacts-new-chunks") {
+            dirty
+        } else {
+            chunks
+        };
         let covered = &chunks[..chunks.partition_point(|it| it.from < mapped)];
         self.rewrite(backlog, covered, Some(*filter)).await?;
         sometimes!(Uncommon: "the chunks of a partition are compacted");
@@ -196,7 +225,9 @@ impl<E: Env> Rewriter<'_, E> {
         let damaged = |why: &str| Failure::Lasting(why.into());
         while let Some(first) = chunks.first() {
             let bytes = limits.bytes.min(chunks.iter().map(|it| it.bytes).sum());
-            let builder = self.uploader.builder(first.from, bytes.max(first.bytes) as usize);
+            let builder = self
+                .uploader
+                .builder(first.from, bytes.max(first.bytes) as usize);
             let mut work: Work = Box::new((Draft::new(builder), filter));
             while let [chunk, rest @ ..] = chunks
                 && work.0.has_room(chunk, &limits)
@@ -204,7 +235,12 @@ impl<E: Env> Rewriter<'_, E> {
                 (work, chunks) = (self.add(id, chunk, work).await?, rest);
             }
             let finish = move || (work.0.finish(), work.1);
-            let (new, rest) = self.uploader.env.spawner().offload("compaction", finish).await;
+            let (new, rest) = self
+                .uploader
+                .env
+                .spawner()
+                .offload("compaction", finish)
+                .await;
             let new = new.map_err(damaged)?;
             filter = rest;
             // The last change moves the compacted offset.
@@ -217,7 +253,12 @@ impl<E: Env> Rewriter<'_, E> {
         Ok(())
     }
 
-    async fn add(&self, id: TopicPartition, chunk: &Extent, mut work: Work) -> Result<Work, Failure> {
+    async fn add(
+        &self,
+        id: TopicPartition,
+        chunk: &Extent,
+        mut work: Work,
+    ) -> Result<Work, Failure> {
         let footer = self.read(Part::footer(id, chunk), Footer::decode).await?;
         work.0.begin(*chunk, &footer);
         if let Some(filter) = &mut work.1 {
@@ -242,8 +283,11 @@ impl<E: Env> Rewriter<'_, E> {
         footer: &Footer,
         from: Offset,
     ) -> BoxStream<'_, Result<Block, TierError>> {
-        let reads = (footer.blocks_from(from).iter()).map(|it| self.read(Part::block(id, chunk, it), Block::decode));
-        stream::iter(Vec::from_iter(reads)).buffered(BLOCKS_AHEAD).boxed()
+        let reads = (footer.blocks_from(from).iter())
+            .map(|it| self.read(Part::block(id, chunk, it), Block::decode));
+        stream::iter(Vec::from_iter(reads))
+            .buffered(BLOCKS_AHEAD)
+            .boxed()
     }
 
     /// Passes the cache by, so that consumers keep their blocks. While the store fails, it takes for ever.
@@ -252,7 +296,11 @@ impl<E: Env> Rewriter<'_, E> {
         while let Some(opens) = self.throttle.closed_until(env.clock().mono()) {
             until(env, Some(opens)).await;
         }
-        let rate = self.image().broker_config().log_cleaner.io_max_bytes_per_second;
+        let rate = self
+            .image()
+            .broker_config()
+            .log_cleaner
+            .io_max_bytes_per_second;
         // The conversion saturates, so a rate of 1e308 means no limit.
         (self.throttle).charge(env.clock().mono(), part.bytes(), rate.get() as u64);
         loop {

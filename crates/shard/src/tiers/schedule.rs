@@ -78,10 +78,23 @@ pub(super) struct Scheduler {
 
 impl Scheduler {
     /// Commits a rewritten chunk in the partition's next turn, and raises its compacted offset.
-    pub async fn replace(&self, id: TopicPartition, new: Rewritten, compacted: Offset) -> Result<(), Failure> {
+    pub async fn replace(
+        &self,
+        id: TopicPartition,
+        new: Rewritten,
+        compacted: Offset,
+    ) -> Result<(), Failure> {
         let (reply, result) = oneshot::channel();
-        let replacement = Some(Box::new(Replacement { new, compacted, reply }));
-        lock(&self.schedule).partitions.entry(id).or_default().replacement = replacement;
+        let replacement = Some(Box::new(Replacement {
+            new,
+            compacted,
+            reply,
+        }));
+        lock(&self.schedule)
+            .partitions
+            .entry(id)
+            .or_default()
+            .replacement = replacement;
         self.has_more.notify_one();
         result.await.unwrap_or(Err(Failure::Passing))
     }
@@ -136,7 +149,9 @@ pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, scheduler: &Schedule
                 Job::Retention => uploader.retain(&backlog).await,
                 Job::Replace(it) => {
                     // The pass may have ended.
-                    let _ = it.reply.send(uploader.replace(&backlog, it.new, it.compacted).await);
+                    let _ = it
+                        .reply
+                        .send(uploader.replace(&backlog, it.new, it.compacted).await);
                     Ok(())
                 }
             };
@@ -145,7 +160,13 @@ pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, scheduler: &Schedule
                 .topic_by_id(backlog.partition.topic_id)
                 .map(|it| &*it.name);
             let goes_on = is_full && result.is_ok();
-            if lock(schedule).finish(env.clock().mono(), (topic, backlog.partition), is_upload, result) || goes_on {
+            if lock(schedule).finish(
+                env.clock().mono(),
+                (topic, backlog.partition),
+                is_upload,
+                result,
+            ) || goes_on
+            {
                 has_more.notify_one();
             }
         })

@@ -20,8 +20,8 @@ use partition::{DELETED_BATCHES_MAX, EpochEntry, ProducerState};
 use protocol::Str;
 use rand_core::Rng;
 use tier::format::{Chunk, ChunkBuilder, Extent, Manifest, Page};
-use tier::rewrite::Rewritten;
 use tier::key::{Kind, ObjectKey};
+use tier::rewrite::Rewritten;
 use tier::{Cache, Part, Retention, TierError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use types::{ErrorCode, Offset, knob, mutant, sometimes};
@@ -112,7 +112,12 @@ impl<'a, E: Env> Uploader<'a, E> {
     }
 
     /// Puts a rewritten chunk in the place of its sources. It succeeds only if that is committed.
-    pub async fn replace(&self, backlog: &Backlog, new: Rewritten, compacted: Offset) -> Result<(), Failure> {
+    pub async fn replace(
+        &self,
+        backlog: &Backlog,
+        new: Rewritten,
+        compacted: Offset,
+    ) -> Result<(), Failure> {
         let written = OnceLock::new();
         let job = async {
             let mut head = self.write_replacement(backlog, new).await?;
@@ -228,12 +233,17 @@ impl<'a, E: Env> Uploader<'a, E> {
     /// Uploads all objects of a replacement. The pages with its sources are written anew.
     async fn write_replacement(&self, backlog: &Backlog, new: Rewritten) -> Result<Head, Failure> {
         let (head, partition) = (backlog.head, backlog.partition);
-        let manifest = self.cache.wait(|it| self.cache.manifest_of(partition, &head, it));
+        let manifest = self
+            .cache
+            .wait(|it| self.cache.manifest_of(partition, &head, it));
         let (mut manifest, mut extent) = (Manifest::clone(&*manifest.await?), new.chunk.extent);
         manifest.trim(head.start);
         let pages = Extent::overlapping(&manifest.pages, &extent);
         let is_newest = !Extent::overlapping(&manifest.chunks, &extent).is_empty();
-        let mut chunks = (self.cache.chunks_of(partition, &manifest.pages[pages.clone()])).await?;
+        let mut chunks = (self
+            .cache
+            .chunks_of(partition, &manifest.pages[pages.clone()]))
+        .await?;
         if is_newest {
             chunks.append(&mut manifest.chunks);
         }
@@ -262,7 +272,11 @@ impl<'a, E: Env> Uploader<'a, E> {
     }
 
     /// Moves the older chunks to pages first.
-    async fn write_manifest(&self, backlog: &Backlog, mut manifest: Manifest) -> Result<IndexRef, Failure> {
+    async fn write_manifest(
+        &self,
+        backlog: &Backlog,
+        mut manifest: Manifest,
+    ) -> Result<IndexRef, Failure> {
         let older = manifest.chunks.len().saturating_sub(1) / page_chunks() * page_chunks();
         let chunks = manifest.chunks.drain(..older).collect();
         sometimes!(Uncommon: "chunks move from a manifest to a page" if older > 0);
@@ -280,7 +294,11 @@ impl<'a, E: Env> Uploader<'a, E> {
         Ok(index)
     }
 
-    async fn write_pages(&self, backlog: &Backlog, chunks: Vec<Extent>) -> Result<Vec<Extent>, Failure> {
+    async fn write_pages(
+        &self,
+        backlog: &Backlog,
+        chunks: Vec<Extent>,
+    ) -> Result<Vec<Extent>, Failure> {
         let mut pages = Vec::new();
         for chunks in chunks.chunks(page_chunks()) {
             let (key, chunks) = (self.new_key(backlog, Kind::Page)?, chunks.to_vec());

@@ -88,8 +88,14 @@ impl Cache {
     ///
     /// # Errors
     /// The manifest or a page is missing or damaged.
-    pub async fn chunks(&self, partition: TopicPartition, head: &Head) -> Result<Vec<Extent>, TierError> {
-        let manifest = self.wait(|it| self.manifest_of(partition, head, it)).await?;
+    pub async fn chunks(
+        &self,
+        partition: TopicPartition,
+        head: &Head,
+    ) -> Result<Vec<Extent>, TierError> {
+        let manifest = self
+            .wait(|it| self.manifest_of(partition, head, it))
+            .await?;
         let pages = Extent::from_offset(&manifest.pages, head.start);
         let mut chunks = self.chunks_of(partition, pages).await?;
         chunks.extend(&manifest.chunks);
@@ -101,7 +107,11 @@ impl Cache {
     ///
     /// # Errors
     /// As for [`Cache::chunks`].
-    pub async fn chunks_of(&self, partition: TopicPartition, pages: &[Extent]) -> Result<Vec<Extent>, TierError> {
+    pub async fn chunks_of(
+        &self,
+        partition: TopicPartition,
+        pages: &[Extent],
+    ) -> Result<Vec<Extent>, TierError> {
         let mut chunks = Vec::new();
         for page in pages {
             let part = Part::page(partition, page);

@@ -26,6 +26,7 @@ mod latent_sector;
 mod lose_journal;
 mod lose_log;
 mod lose_node;
+mod lose_object;
 mod lost_names;
 mod lost_sectors;
 mod misdirect;
@@ -78,6 +79,7 @@ pub use self::latent_sector::LatentSector;
 pub use self::lose_journal::LoseJournal;
 pub use self::lose_log::LoseLog;
 pub use self::lose_node::LoseNode;
+pub use self::lose_object::LoseObject;
 pub use self::lost_names::LostNames;
 pub use self::lost_sectors::LostSectors;
 pub use self::misdirect::Misdirect;
@@ -153,4 +155,5 @@ faults! {
     LoseNode,
     Ambush(Ambush),
     BucketOutage(BucketOutage),
+    LoseObject(LoseObject),
 }

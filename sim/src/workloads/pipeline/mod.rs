@@ -285,7 +285,8 @@ impl Actor<'_> {
                     .config("min.cleanable.dirty.ratio", "0.0")
                     .config("segment.ms", segment_ms)
                     .config("delete.retention.ms", ms.to_string());
-            } else if client.scenario.bucket.is_some() {
+            }
+            if client.scenario.bucket.is_some() {
                 topic = topic.config(crate::scenario::TIERED, "true");
             }
             if name == PURGED {

@@ -277,7 +277,8 @@ async fn prepare(actor: &mut Actor<'_>) -> Result<()> {
             .config("cleanup.policy", "compact,delete")
             .config("min.cleanable.dirty.ratio", "0.0")
             .config("segment.ms", "200");
-    } else if actor.client.scenario.bucket.is_some() {
+    }
+    if actor.client.scenario.bucket.is_some() {
         topic = topic.config(crate::scenario::TIERED, "true");
     }
     create(actor, topic).await

@@ -1,0 +1,68 @@
+//! A client that changes how topics are tiered while others use them. It starts and stops the uploads of
+//! the load's topics. It also makes tiered topics of its own, and deletes them or ends their tiering, so
+//! that sweeps must delete their objects (O8).
+
+use client::Admin;
+use client::admin::{ConfigChange, Resource};
+use world::SimEnv;
+use world::seed::Draw;
+
+use super::start::Clients;
+use super::{Client, Workload, admin};
+use crate::history::Needs;
+use crate::scenario::{Scenario, TIERED};
+
+const PAUSE_MS_MAX: u64 = 2_000;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    start,
+    remove: |search| search.repeat(|it| it.bucket.iter_mut().for_each(|it| it.switches = false)),
+    ..Workload::NOTHING
+};
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    if scenario.bucket.is_some_and(|it| it.switches) {
+        clients.add("archivist".to_owned(), Needs::Everything, run);
+    }
+}
+
+async fn run(client: Client, process: u64) {
+    let (mut dice, mut admin) = (client.dice(), Admin::new(&client.env, client.options()));
+    let topics = &client.scenario.topics;
+    for round in 0.. {
+        client.pause(&mut dice, PAUSE_MS_MAX).await;
+        if client.history.is_draining() {
+            break;
+        }
+        if topics.is_empty() || dice.chance(300_000) {
+            let name = format!("archive-{process}-{round}");
+            let (wait_ms, ends_tiering) = (dice.below(PAUSE_MS_MAX), dice.coin());
+            let moment = async {
+                client.sleep_ms(wait_ms).await;
+                if ends_tiering {
+                    let mut admin = Admin::new(&client.env, client.options());
+                    let changes = [(TIERED, false), ("remote.log.delete.on.disable", true)];
+                    set(&client, &mut admin, &name, &changes).await;
+                }
+            };
+            admin::create_and_renew(&client, &mut admin, name.clone(), moment).await;
+        } else {
+            let topic = &topics[dice.index(topics.len())];
+            // Without uploads, retention deletes records that the bucket lacks.
+            let stops = dice.chance(300_000) && !topic.has_retention();
+            let changes = [(TIERED, true), ("remote.log.copy.disable", stops)];
+            set(&client, &mut admin, &topic.name, &changes).await;
+        }
+    }
+    client.history.finish(&client.name);
+}
+
+async fn set(client: &Client, admin: &mut Admin<SimEnv>, topic: &str, changes: &[(&str, bool)]) {
+    let change = |(key, on): &(&str, bool)| ((*key).to_owned(), ConfigChange::Set(on.to_string()));
+    let changes = [(Resource::topic(topic), changes.iter().map(change).collect())];
+    let answers = admin.alter_configs(&changes, false).await;
+    match answers.and_then(|all| all.into_iter().try_for_each(|(_, answer)| answer)) {
+        Ok(()) => client.history.exercised("tiering-switched"),
+        Err(error) => client.judge(&error),
+    }
+}
