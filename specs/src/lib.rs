@@ -11,6 +11,7 @@
 )]
 
 mod compaction;
+mod floors;
 mod groups;
 mod instant;
 mod lone_voter;

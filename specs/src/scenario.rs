@@ -7,8 +7,8 @@ use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
 use crate::{
-    compaction, groups, lone_voter, quorum, replication, shares, single, stable_offset, sweeps,
-    transactions, writes,
+    compaction, floors, groups, lone_voter, quorum, replication, shares, single, stable_offset,
+    sweeps, transactions, writes,
 };
 
 pub struct Scenario {
@@ -35,6 +35,7 @@ impl Scenario {
             compaction::scenarios(),
             writes::scenarios(),
             sweeps::scenarios(),
+            floors::scenarios(),
         ];
         models.into_iter().flatten().collect()
     }

@@ -10,6 +10,7 @@ fn small_scenarios_are_clean() {
         "m1-late-metadata",
         "m13-few-files",
         "m14-sweeps",
+        "m15-rises",
     ] {
         let scenario = all.iter().find(|it| it.name == name).expect("it exists");
         assert_eq!(scenario.run().verdict, Verdict::Clean, "{name}");

@@ -318,6 +318,12 @@ impl Controller {
                     ));
                 }
                 crate::share_state::check(&target.name, &then)?;
+                if let Some((name, value)) = self.stays_tiered(&target.name, &then) {
+                    then.insert(name.clone(), value.clone());
+                    changes.retain(|(other, _)| *other != name);
+                    changes.push((name, Some(value)));
+                    validate::topic(&self.image.layers(), &then)?;
+                }
                 self.check_tiering(&target.name, &then)?;
             }
             ResourceType::Broker => {

@@ -118,6 +118,7 @@ impl Controller {
         for (count, (id, name)) in deleted.into_iter().enumerate() {
             if count < RECORDS_MAX {
                 draft.push(RemoveTopicRecord { topic_id: id }.into());
+                self.release_shared_objects(id, draft);
                 answer(Some(name), id, None);
             } else {
                 answer(Some(name), id, Some(Refused::too_large()));

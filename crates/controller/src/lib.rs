@@ -44,6 +44,7 @@ mod decided;
 mod defaults;
 mod delegation_tokens;
 mod delete_topics;
+mod diskless;
 mod draft;
 mod elect_leaders;
 mod error;

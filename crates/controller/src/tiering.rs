@@ -13,17 +13,18 @@ use protocol::{FeatureLevelRecord, Str};
 use types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid, mutant, sometimes};
 
 use crate::Controller;
+use crate::diskless::DISKLESS;
 use crate::draft::Draft;
 use crate::error::Refused;
 
 /// Kafka's message.
 const NO_BUCKET: &str = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
 
-fn is_true(configs: &BTreeMap<Str, Str>, key: &str) -> bool {
+pub(crate) fn is_true(configs: &BTreeMap<Str, Str>, key: &str) -> bool {
     (configs.get(key)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-fn invalid(why: impl Into<String>) -> Result<(), Refused> {
+pub(crate) fn invalid(why: impl Into<String>) -> Result<(), Refused> {
     Err(Refused::new(ErrorCode::INVALID_CONFIG, why))
 }
 
@@ -35,7 +36,9 @@ impl Controller {
         then: &BTreeMap<Str, Str>,
     ) -> Result<(), Refused> {
         let was_tiered = (self.image.topic(topic)).is_some_and(|it| it.config.tiering.is_some());
-        match (was_tiered, is_true(then, "remote.storage.enable")) {
+        self.check_diskless(topic, then)?;
+        let is_tiered = is_true(then, "remote.storage.enable") || is_true(then, DISKLESS);
+        match (was_tiered, is_tiered) {
             (true, false) if !is_true(then, "remote.log.delete.on.disable") => invalid(
                 "Turning remote.storage.enable off deletes the records that only the bucket has. To do \
                  that, also set remote.log.delete.on.disable=true. To keep them and only stop the \
@@ -76,8 +79,14 @@ impl Controller {
                         version: self.next_version(draft),
                         ..*head
                     },
-                    _ => continue,
+                    (Some(head), Some(_)) => *head,
+                    (None, None) => continue,
                 };
+                let switched = head.switched(topic.config.is_diskless(), self.next_version(draft));
+                let head = switched.unwrap_or(head);
+                if partition.head.as_deref() == Some(&head) {
+                    continue;
+                }
                 draft.push(head.to_record(topic.id_of(*index)).into());
             }
         }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use protocol::{MetadataRecord, OttlaBucketRecord, OttlaHeadRecord};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, TopicPartition, Uuid, mutant};
 
+use crate::floors::{Floor, Phase, Rise};
 use crate::{Image, ImageError};
 
 /// The cluster-wide setting that lets sweeps delete objects in [`Spaces::earlier`].
@@ -58,6 +59,8 @@ pub struct Head {
     pub bytes: u64,
     /// No uploaded record is later.
     pub max_timestamp: TimestampMs,
+    /// `None` unless the topic is or was diskless.
+    pub floor: Option<Floor>,
 }
 
 /// What a leader asks for.
@@ -71,6 +74,7 @@ pub enum HeadChange {
         version: i64,
         bytes: u64,
     },
+    Floor(Rise),
 }
 
 impl Head {
@@ -87,6 +91,7 @@ impl Head {
             unprotected_end: NextOffset(0),
             bytes: 0,
             max_timestamp: TimestampMs::NONE,
+            floor: None,
         }
     }
 
@@ -115,7 +120,7 @@ impl Head {
     /// The first offset that a replica may serve from its disk.
     #[must_use]
     pub fn local_start_min(&self) -> Offset {
-        self.start.max(self.compacted)
+        self.start.max(self.compacted).max(self.merged_end())
     }
 
     /// The first offset that waits for its upload. `None` if neither tier has the records after `end`.
@@ -139,6 +144,7 @@ impl Head {
                 let head = Head {
                     version: next_version,
                     start: new.start.max(self.start),
+                    floor: self.floor,
                     ..new
                 };
                 (is_current || mutant!("OBJ-stale-manifest")).then_some(head)?
@@ -165,6 +171,7 @@ impl Head {
                     ..*self
                 }
             }
+            HeadChange::Floor(rise) => self.risen(rise, next_version)?,
         };
         if !head.has_records() {
             head.bytes = 0;
@@ -191,6 +198,7 @@ impl Head {
             manifest_nonce: manifest.id.nonce.cast_signed(),
             manifest_bytes: manifest.bytes.cast_signed(),
             manifest_crc: manifest.crc.cast_signed(),
+            ..Floor::to_record(self.floor)
         }
     }
 
@@ -215,12 +223,13 @@ impl Head {
             unprotected_end: NextOffset(record.unprotected_end),
             bytes: record.record_bytes.cast_unsigned(),
             max_timestamp: TimestampMs(record.max_timestamp),
+            floor: Floor::from_record(record),
         }
     }
 }
 
 impl HeadChange {
-    /// The field `ottla_head` of AlterPartition. It is a head record, which has no manifest for a trim.
+    /// The field `ottla_head` of AlterPartition. It is a head record, which has no manifest for a trim or a floor.
     #[must_use]
     pub fn encode(&self, partition: TopicPartition) -> bytes::Bytes {
         let head = match *self {
@@ -234,6 +243,15 @@ impl HeadChange {
                 bytes,
                 ..Head::empty(version)
             },
+            HeadChange::Floor(rise) => Head {
+                end: rise.log_end,
+                floor: Some(Floor {
+                    stamp: rise.stamp,
+                    epoch: rise.epoch,
+                    phase: Phase::Open,
+                }),
+                ..Head::empty(NO_HEAD)
+            },
         };
         let record = MetadataRecord::from(head.to_record(partition));
         record.encode(0).expect("the record has only numbers")
@@ -245,9 +263,14 @@ impl HeadChange {
             return None;
         };
         let head = Head::from_record(&record);
-        Some(match head.manifest {
-            Some(_) => HeadChange::Extend(head),
-            None => HeadChange::Trim {
+        Some(match (head.manifest, head.floor) {
+            (Some(_), _) => HeadChange::Extend(head),
+            (None, Some(floor)) => HeadChange::Floor(Rise {
+                stamp: floor.stamp,
+                epoch: floor.epoch,
+                log_end: head.end,
+            }),
+            (None, None) => HeadChange::Trim {
                 start: head.start,
                 version: head.version,
                 bytes: head.bytes,
@@ -357,8 +380,12 @@ impl Image {
             MetadataRecord::OttlaBucketRecord(it) => {
                 *it = Spaces::from_record(it).branch(own).to_record();
             }
-            // The lost history may have uploaded more, so a gap after this head is no deletion.
-            MetadataRecord::OttlaHeadRecord(it) => it.unprotected_end = 0,
+            MetadataRecord::OttlaHeadRecord(it) => {
+                // The lost history may have uploaded more, so a gap after this head is no deletion.
+                it.unprotected_end = 0;
+                // Its pointers can have any stamp.
+                it.floor = it.floor.min(0);
+            }
             MetadataRecord::ConfigRecord(it) if *it.name == *ADOPT => return None,
             _ => {}
         }

@@ -23,6 +23,7 @@ pub mod bucket;
 pub mod configs;
 pub mod features;
 pub mod findings;
+pub mod floors;
 pub mod names;
 pub mod topic;
 
@@ -43,7 +44,7 @@ pub use configs::broker::BrokerConfig;
 pub use configs::compaction::{CleanerConfig, CompactionConfig, Double};
 pub use configs::resource::{ConfigResource, ResourceType};
 pub use configs::throttle::ThrottledReplicas;
-pub use configs::tiering::{ObjectsConfig, Tiering};
+pub use configs::tiering::{DisklessConfig, ObjectsConfig, Tiering};
 pub use configs::topic::{
     CleanupPolicy, CompressionType, Durability, SchemaValidation, TimestampType, TopicConfig,
 };

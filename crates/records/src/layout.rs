@@ -96,6 +96,16 @@ impl Attributes {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
+    /// Whether this is a [`Pointer`](crate::pointer::Pointer), which has the codec 7.
+    #[must_use]
+    pub const fn is_pointer(self) -> bool {
+        self.0 & Self::CODEC == Self::CODEC
+    }
+
+    pub(crate) const fn of_pointer(self) -> Attributes {
+        self.with(Self::CODEC, true)
+    }
+
     #[must_use]
     pub const fn with_codec(self, codec: Codec) -> Attributes {
         Attributes((self.0 & !Self::CODEC) | codec.id() as i16)

@@ -16,6 +16,7 @@
 //! | [`mod@validate`] | validates batches of Produce requests |
 //! | [`builder`] | builds batches |
 //! | [`control`] | transaction markers and the quorum's control records |
+//! | [`pointer`](mod@pointer) | what the log of a diskless topic has in place of a batch |
 //! | [`search`] | finds a record by its timestamp |
 //! | [`filter`] | removes records, for compaction |
 
@@ -30,6 +31,7 @@ pub mod validate;
 
 pub mod builder;
 pub mod control;
+pub mod pointer;
 
 pub mod filter;
 pub mod search;

@@ -5,5 +5,6 @@ mod common;
 mod golden;
 mod hostile;
 mod mutants;
+mod pointers;
 mod properties;
 mod verdicts;

@@ -7,11 +7,12 @@ use super::topic::TopicConfig;
 /// The value of `local.retention.*` that follows `retention.*`.
 const AS_RETENTION: i64 = -2;
 
-/// The settings of a topic with `remote.storage.enable=true`.
+/// The settings of a topic with `remote.storage.enable=true`, or with `diskless.enable=true`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Tiering {
     /// False with `remote.log.copy.disable=true`.
     pub uploads: bool,
+    pub is_diskless: bool,
     /// How long uploaded records stay on the disks. `None` means no limit.
     pub local_retention_ms: Option<i64>,
     /// `None` means no limit.
@@ -26,7 +27,8 @@ impl Tiering {
         topic: &TopicConfig,
     ) -> Option<Tiering> {
         let is_set = |name| layers.topic_value(own, name) == Some(Value::Boolean(true));
-        if !is_set("remote.storage.enable") {
+        let is_diskless = is_set("diskless.enable");
+        if !is_set("remote.storage.enable") && !is_diskless {
             return None;
         }
         let uploads = !is_set("remote.log.copy.disable");
@@ -41,6 +43,7 @@ impl Tiering {
         let retention_ms = topic.retention_ms.map(i64::cast_unsigned);
         Some(Tiering {
             uploads,
+            is_diskless,
             local_retention_ms: lower(local("local.retention.ms"), retention_ms)
                 .map(u64::cast_signed),
             local_retention_bytes: lower(local("local.retention.bytes"), topic.retention_bytes),
@@ -48,13 +51,25 @@ impl Tiering {
     }
 }
 
+impl TopicConfig {
+    #[must_use]
+    pub fn is_diskless(&self) -> bool {
+        self.tiering.is_some_and(|it| it.is_diskless)
+    }
+}
+
 /// Why a tiered topic cannot have these settings. `own` are valid one by one.
 pub(super) fn conflict(layers: &Layers<'_>, own: &Configs) -> Option<String> {
-    if !own.contains_key("remote.storage.enable") {
+    let names_tiering = own.contains_key("remote.storage.enable");
+    if !names_tiering && !own.contains_key("diskless.enable") {
         return None;
     }
     let config = TopicConfig::resolve(layers, own);
     let tiering = config.tiering?;
+    let is_off = layers.topic_value(own, "remote.storage.enable") == Some(Value::Boolean(false));
+    if tiering.is_diskless && (!tiering.uploads || (names_tiering && is_off)) {
+        return Some("A diskless topic is tiered, so it cannot have remote.storage.enable=false or remote.log.copy.disable=true: delete that setting.".into());
+    }
     if config.compacts() && !tiering.uploads {
         return Some("Only the bucket of a tiered topic is compacted, so with remote.log.copy.disable=true the disks would fill up: leave it off, or set cleanup.policy=delete.".into());
     }
@@ -93,6 +108,17 @@ pub struct ObjectsConfig {
     pub fetch_wait_ms: i64,
     pub upload_bytes_per_second: i64,
     pub download_bytes_per_second: i64,
+    pub diskless: DisklessConfig,
+}
+
+/// The settings of a node for diskless topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct DisklessConfig {
+    pub buffer_bytes: i64,
+    pub object_bytes: i64,
+    pub interval_ms: i64,
+    pub timeout_ms: i64,
+    pub falls_back: bool,
 }
 
 impl ObjectsConfig {
@@ -110,6 +136,13 @@ impl ObjectsConfig {
             upload_bytes_per_second: layers.integer("remote.log.manager.copy.max.bytes.per.second"),
             download_bytes_per_second: layers
                 .integer("remote.log.manager.fetch.max.bytes.per.second"),
+            diskless: DisklessConfig {
+                buffer_bytes: layers.integer("ottla.diskless.buffer.bytes"),
+                object_bytes: layers.integer("ottla.diskless.upload.bytes"),
+                interval_ms: layers.integer("ottla.diskless.upload.interval.ms"),
+                timeout_ms: layers.integer("ottla.diskless.upload.timeout.ms"),
+                falls_back: layers.boolean("ottla.diskless.fallback"),
+            },
         }
     }
 }

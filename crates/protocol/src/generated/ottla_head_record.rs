@@ -39,6 +39,14 @@ pub struct OttlaHeadRecord {
     pub manifest_bytes: i32,
     /// `int32`, in versions 0+.
     pub manifest_crc: i32,
+    /// `int64`, in versions 0+.
+    pub floor: i64,
+    /// `int32`, in versions 0+.
+    pub floor_epoch: i32,
+    /// `int64`, in versions 0+.
+    pub diskless_until: i64,
+    /// `int64`, in versions 0+.
+    pub pointers_end: i64,
 }
 
 impl Message for OttlaHeadRecord {
@@ -63,6 +71,10 @@ impl Message for OttlaHeadRecord {
         let manifest_nonce = r.i64()?;
         let manifest_bytes = r.i32()?;
         let manifest_crc = r.i32()?;
+        let floor = r.i64()?;
+        let floor_epoch = r.i32()?;
+        let diskless_until = r.i64()?;
+        let pointers_end = r.i64()?;
         r.skip_tags()?;
         Ok(Self {
             topic_id,
@@ -80,6 +92,10 @@ impl Message for OttlaHeadRecord {
             manifest_nonce,
             manifest_bytes,
             manifest_crc,
+            floor,
+            floor_epoch,
+            diskless_until,
+            pointers_end,
         })
     }
 
@@ -100,6 +116,10 @@ impl Message for OttlaHeadRecord {
         w.i64(self.manifest_nonce);
         w.i32(self.manifest_bytes);
         w.i32(self.manifest_crc);
+        w.i64(self.floor);
+        w.i32(self.floor_epoch);
+        w.i64(self.diskless_until);
+        w.i64(self.pointers_end);
         w.uvarint(0);
         Ok(())
     }

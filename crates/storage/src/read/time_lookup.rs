@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use env::Disk;
 use records::compression::QUICK_BYTES_MAX;
 use records::search::{self, TimestampedOffset};
-use records::{Batch, BatchError, Batches};
+use records::{Batch, BatchError, BatchHeader, Batches};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob};
 
 use crate::error::ReadError;
@@ -31,6 +31,11 @@ pub struct TimestampOffset {
 /// Lets other tasks run between the batches of a search. To decompress them can take long.
 pub trait Yield: Send {
     fn yield_if_due(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// The batch that a pointer stands for. `None` leaves it out of the search.
+    fn resolve(&mut self, pointer: Batch) -> impl Future<Output = Option<Batch>> + Send {
+        async { Some(pointer) }
+    }
 
     /// Runs a codec on another thread, because it cannot pause. `step` gets the most bytes that it may
     /// decompress. While its result `needs_more`, it runs again with a higher limit, up to `bytes_max`.
@@ -440,6 +445,12 @@ impl Wanted {
     ) -> Result<Option<TimestampOffset>, ReadError> {
         slice.yield_if_due().await;
         let header = *batch.header();
+        let batch = match header.attributes.is_pointer() {
+            true if !self.may_be_in(&header) => None,
+            true => slice.resolve(batch).await,
+            false => Some(batch),
+        };
+        let Some(batch) = batch else { return Ok(None) };
         let quick_max = decompressed_max.min(QUICK_BYTES_MAX);
         let mut found = self.search(&batch, quick_max);
         let needs_more = |it: &Result<_, _>| matches!(it, Err(BatchError::Compression(_)));
@@ -457,6 +468,18 @@ impl Wanted {
             offset: found.offset,
             leader_epoch: header.leader_epoch,
         }))
+    }
+
+    /// Saves the download of a batch whose header rules it out.
+    fn may_be_in(self, header: &BatchHeader) -> bool {
+        match self {
+            Wanted::First(time, from) => {
+                header.max_timestamp >= time && header.last_offset() >= from
+            }
+            Wanted::Latest(from, end) => {
+                header.last_offset() >= from && header.base_offset.is_before(end)
+            }
+        }
     }
 
     fn search(self, batch: &Batch, limit: usize) -> Result<Option<TimestampedOffset>, BatchError> {

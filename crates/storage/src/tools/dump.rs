@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use env::{Disk, File, IoClass, OpenOptions};
+use records::pointer::Pointer;
 use records::{Batch, BatchHeader, Codec, TimestampType};
 use types::Offset;
 
@@ -171,6 +172,7 @@ impl fmt::Display for BatchRow {
             Ok(Codec::Snappy) => "snappy",
             Ok(Codec::Lz4) => "lz4",
             Ok(Codec::Zstd) => "zstd",
+            Err(_) if header.attributes.is_pointer() => "pointer",
             Err(_) => "unknown",
         };
         write!(
@@ -349,6 +351,16 @@ async fn dump_segment<D: Disk>(
 
 fn dump_records(batch: &Batch, options: DumpOptions, sink: &mut impl FnMut(Row)) {
     let header = *batch.header();
+    if let Some(Pointer { header, location }) = Pointer::decode(batch.bytes()) {
+        let position = u64::from(location.block_position) + u64::from(location.position);
+        return sink(Row::Text(format!(
+            "| the bucket has the records: object: {:020}-{:016x} position: {position} size: {} crc: {}",
+            location.stamp,
+            location.nonce,
+            header.total_size(),
+            header.crc
+        )));
+    }
     let records = match batch.records(options.decompressed_max) {
         Ok(records) => records,
         Err(error) => {

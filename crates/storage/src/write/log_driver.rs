@@ -30,6 +30,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use partition::{AbortedTransaction, Fence};
 use records::BatchHeader;
+use records::pointer::Pointer;
 use tokio::sync::Notify;
 use types::{LeaderEpoch, Mono, NextOffset, Offset, TopicPartition, Wall};
 
@@ -70,6 +71,16 @@ pub struct Place {
     pub fence: Fence,
     /// The transaction that the batch aborts.
     pub aborted: Option<AbortedTransaction>,
+}
+
+/// The simulator compares batches by the checksums that readers get, also if the log has a pointer.
+fn as_read<E: Env>(batch: &[u8], mut appended: Appended) -> Appended {
+    if E::SIM
+        && let Some(pointer) = Pointer::decode(batch)
+    {
+        appended.crc = pointer.header.crc;
+    }
+    appended
 }
 
 /// A log with its running operations.
@@ -134,7 +145,7 @@ impl<E: Env> LogDriver<E> {
             aborted,
         } = place;
         let appended = (self.log).append(batch, header, base_offset, leader_epoch, aborted, now)?;
-        self.appended(env, fence, leader_epoch, appended);
+        self.appended(env, fence, leader_epoch, as_read::<E>(batch, appended));
         Ok(())
     }
 
@@ -150,6 +161,7 @@ impl<E: Env> LogDriver<E> {
         now: Wall,
     ) -> Result<(), AppendError> {
         let appended = (self.log).append_replicated(batch, header, place.aborted, now)?;
+        let appended = as_read::<E>(batch, appended);
         self.appended(env, place.fence, place.leader_epoch, appended);
         Ok(())
     }

@@ -23,6 +23,16 @@ keys! {
         "How often the active controller lists the bucket, and deletes the objects that nothing needs." Implemented;
     hidden "ottla.objects.adopt" Boolean "false" [Any] Low ClusterWide
         "Whether the cluster may delete objects from before its restore, or from before a recovery of its quorum." Partly("It counts only if it is set for all brokers at runtime.");
+    hidden "ottla.diskless.buffer.bytes" Long "67108864" [Between(1, 1073741824)] Medium ReadOnly
+        "The memory for batches of diskless topics that wait for their upload. It is at most a quarter of queued.max.request.bytes." Implemented;
+    hidden "ottla.diskless.upload.bytes" Long "8388608" [Between(1, 134217728)] Medium ClusterWide
+        "A broker uploads the batches of diskless topics when so many bytes wait." Implemented;
+    hidden "ottla.diskless.upload.interval.ms" Long "250" [Between(1, 5000)] Medium ClusterWide
+        "A broker uploads the waiting batches of diskless topics so long after its previous upload began. A lower value shortens the wait of producers, and costs more requests." Implemented;
+    hidden "ottla.diskless.upload.timeout.ms" Long "10000" [Between(1, 15000)] Low ClusterWide
+        "How long such an upload may take, with its retries. Then the bucket counts as down until it takes an object again." Implemented;
+    hidden "ottla.diskless.fallback" Boolean "false" [Any] Medium ClusterWide
+        "Whether the batches of diskless topics go through the disks while the bucket is down. Otherwise their producers get KAFKA_STORAGE_ERROR, and retry." Implemented;
     "remote.log.storage.system.enable" Boolean "false" [Any] Medium ReadOnly
         "Whether tiered storage is there at all." Refused("Set ottla.objects.url instead.");
     "remote.log.storage.manager.class.name" String null [NonEmpty] Medium ReadOnly

@@ -16,7 +16,7 @@ keys! {
     "delete.retention.ms" Long "86400000" [AtLeast(0)] Medium ClusterWide
         "How long a compacted log keeps its tombstones." Implemented;
     hidden "diskless.enable" Boolean "false" [Any] Medium ClusterWide
-        "Whether records go to the bucket instead of the disks." Refused("Ottla has no diskless topics yet. With remote.storage.enable=true, records move to the bucket after they are committed.");
+        "Whether records go to the bucket instead of the disks." Partly("Each node needs ottla.objects.url. The topic is tiered, and stays so if this is turned off. The disks keep only pointers to records that are not merged yet, whatever local.retention.ms and local.retention.bytes say.");
     hidden "errors.deadletterqueue.group.enable" Boolean "false" [Any] Medium ClusterWide
         "Whether share groups may write dead letters to this topic." Implemented;
     "file.delete.delay.ms" Long "60000" [AtLeast(0)] Medium ClusterWide
