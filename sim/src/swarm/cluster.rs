@@ -31,6 +31,10 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
             rng.magnitude(if count == 1 { 50 } else { 300 }, 10_000),
         );
     }
+    if rng.chance(300_000) {
+        // The logs of the coordinators are compacted within the run.
+        set("log.cleaner.backoff.ms", rng.magnitude(200, 1_000));
+    }
     let nodes = nodes(rng, count);
     let brokers = nodes
         .iter()

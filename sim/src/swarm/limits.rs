@@ -58,11 +58,12 @@ fn is_drawn(key: &ConfigKey) -> bool {
 fn tiny_value(rng: &mut ChaCha8Rng, key: &ConfigKey) -> i64 {
     let has = |word| key.name.split('.').any(|it| it == word);
     let (low, high) = match () {
-        () if has("per") && has("second") => (20_000, 500_000),
+        () if has("rate") || has("second") => (20_000, 500_000),
         () if has("ms") && (has("timeout") || has("idle")) => (700, 3_000),
         () if has("ms") => (100, 2_000),
         () if has("bytes") || has("size") => (100, 20_000),
-        () => (1, 5),
+        // A flush after each record would make a topic synced, and the checks would not know.
+        () => (2, 5),
     };
     let value = rng.magnitude(low, high) as i64;
     match key.valid {

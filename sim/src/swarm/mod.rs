@@ -110,8 +110,14 @@ fn draw_at_random(
     features: &[&Feature],
     required: &[&'static str],
 ) -> (Scenario, Vec<&'static str>) {
-    let drawn = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5];
-    let drawn = drawn[stream(seed, "nodes").index(drawn.len())];
+    // A cluster costs four times as much as a single node, and a fourth node seldom shows anything new.
+    let drawn = match stream(seed, "nodes").below(100) {
+        0..50 => 1,
+        50..60 => 2,
+        60..93 => 3,
+        93..97 => 4,
+        _ => 5,
+    };
     let nodes = usize::from(given.nodes.unwrap_or(drawn));
     let mut wanted = features.to_vec();
     wanted.retain(|feature| match feature.name {

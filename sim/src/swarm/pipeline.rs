@@ -39,7 +39,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
         wanderer: false,
         version_1: rng.chance(if by_hand { 300_000 } else { 200_000 }),
         timeout_ms: rng.magnitude(800, 4_000),
-        pause_ms_max: rng.magnitude(150, 1_000),
+        pause_ms_max: rng.magnitude(if is_alone { 150 } else { 300 }, 1_000),
         mischief_ppm: rng.magnitude(100_000, 500_000) as u32,
         fetch_bytes_max: rng.magnitude(100, 20_000) as i32,
         table_retention_ms: rng
