@@ -1,13 +1,13 @@
-//! Specifications of replication and of the quorum. They judge each step of the real cores, in the
-//! simulator and in the models.
+//! Specifications of replication, the quorum, groups and transactions. They judge each step of the real
+//! cores in the simulator. The first two also run in the models.
 //!
-//! Each specification has two files. `spec.rs` has an abstract state, and actions with their guards. It
+//! Each specification has two parts. `spec` has an abstract state, and actions with their guards. It
 //! calls no code of the core. `mapping.rs` names the actions that a step of the core has taken, and
 //! applies them. The step is allowed if all guards hold, and the core is then in the same state as the
 //! specification. A step without an action must change nothing.
 //!
-//! The specifications say what a replica *may* do. They do not say that it makes progress, and they have no
-//! invariants: those stay with the oracles and the models. See docs/internals/simulator.md.
+//! The specifications say what a replica *may* do. They do not say that it makes progress, except that a
+//! coordinator must have a timer for each deadline. Invariants stay with the oracles and the models. See docs/internals/simulator.md.
 
 /// Refuses the action unless the condition holds. The text says what the guard demands.
 macro_rules! guard {
@@ -19,11 +19,16 @@ macro_rules! guard {
     };
 }
 
+mod coordinator;
+pub mod groups;
 mod log;
 pub mod quorum;
 pub mod replication;
+pub mod transactions;
 
 use std::fmt::{self, Debug};
+
+pub use coordinator::Breach;
 
 /// An action of the environment. It breaks a guard, so the host must confirm that it has happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
