@@ -11,9 +11,6 @@
 //!
 //! Damage to files that can be rebuilt from the records ([`DERIVED`]) allows nothing, and neither
 //! does damage to the disk reserve.
-//!
-//! These checks used to allow the loss of a whole log after any damaged sector or misdirected
-//! write. So the simulator did not find that recovery treated a damaged last sector as a torn tail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,7 +118,6 @@ pub struct Damage {
     /// The journals with damage.
     journals: BTreeSet<String>,
     metadata: LogDamage,
-    offsets: LogDamage,
     others: BTreeMap<String, LogDamage>,
 }
 
@@ -192,8 +188,6 @@ impl Damage {
     fn log_in(&mut self, dir: &str) -> &mut LogDamage {
         if dir.starts_with("__cluster_metadata-") {
             &mut self.metadata
-        } else if dir.starts_with("__consumer_offsets-") {
-            &mut self.offsets
         } else {
             self.others.entry(dir.to_owned()).or_default()
         }
@@ -210,11 +204,26 @@ impl Damage {
     /// The damage of all partitions of a topic.
     #[must_use]
     pub fn of_topic(&self, topic: &str) -> Marks {
-        let dirs = self.others.iter().filter(|(dir, _)| {
-            let name = dir.rsplit_once('-').map(|(name, _)| name);
-            name == Some(topic)
+        self.of_topics(|name| name == topic)
+    }
+
+    pub(crate) fn of_topics(&self, is_wanted: impl Fn(&str) -> bool) -> Marks {
+        let dirs = (self.others.iter()).filter(|(dir, _)| {
+            dir.rsplit_once('-')
+                .is_some_and(|(name, _)| is_wanted(name))
         });
         dirs.fold(self.whole, |all, (_, marks)| all.or(marks.marks()))
+    }
+
+    /// The damage of the log that has this file. For any other file, all damage counts.
+    pub(crate) fn around(&self, file: &std::path::Path) -> Marks {
+        let dir = file.parent().and_then(|it| it.file_name()?.to_str());
+        let log = dir.and_then(|it| it.rsplit_once('-'));
+        match log.and_then(|(topic, index)| Some((topic, index.parse().ok()?))) {
+            Some((metadata::names::METADATA_TOPIC, _)) => self.of_metadata(),
+            Some((topic, index)) => self.of(topic, index),
+            None => self.of_all(),
+        }
     }
 
     /// The damage of the log directory itself.
@@ -232,16 +241,14 @@ impl Damage {
     /// The damage of the topic with committed offsets.
     #[must_use]
     pub fn of_groups(&self) -> Marks {
-        self.offsets.marks().or(self.whole)
+        self.of_topic(metadata::names::OFFSETS_TOPIC)
     }
 
     /// All damage.
     #[must_use]
     pub fn of_all(&self) -> Marks {
         let others = self.others.values();
-        others.fold(self.of_metadata().or(self.of_groups()), |all, marks| {
-            all.or(marks.marks())
-        })
+        others.fold(self.of_metadata(), |all, marks| all.or(marks.marks()))
     }
 }
 

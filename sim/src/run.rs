@@ -217,6 +217,7 @@ pub(crate) fn judge_failure(failure: &Failure, history: &History) {
 /// Adds all machines. The nodes come first, so a node and its machine have the same index.
 fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Site, Failure> {
     let cluster = &scenario.cluster;
+    history.lock().scenario = Some(scenario.clone().into());
     history.lock().redundancy = redundancy(scenario);
     history.lock().elections.deposed_max = deposed_max(scenario);
     if let Some(spec) = &scenario.bucket {
@@ -300,8 +301,17 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     verdict(history)?;
     finish(world, scenario, &site)?;
     await_deletions(world, &site, "V14", files::leftovers)?;
+    await_deletions(world, &site, "C11", |_, site| {
+        site.history.lock().outdated_settings()
+    })?;
     let check_ms = scenario.cluster.number("log.retention.check.interval.ms");
     if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
+        await_deletions(
+            world,
+            &site,
+            "V24",
+            crate::watch::retention::overdue_segments,
+        )?;
         await_deletions(world, &site, "V21", files::outdated_segments)?;
     }
     if scenario.bucket.is_some() {

@@ -116,7 +116,9 @@ async fn run(
     config.cluster.objects = history
         .bucket()
         .map(|it| crate::recording::watched(it.store(&env)).into());
-    config.observer = Some(Arc::new(Steps::new(&history, id, has_own_disk)));
+    config.observer = Some(Arc::new(
+        Steps::new(&history, id, has_own_disk).timed(&env, &config.static_configs),
+    ));
     let process = Process {
         schemas: validators.map(|make| make(&env)),
         ..Process::default()

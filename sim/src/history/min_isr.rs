@@ -13,7 +13,7 @@ impl Inner {
     /// Below min ISR nothing is committed. So a replica that leaves such an ISR stays complete, and the
     /// partition needs it if the others lose their disks (KIP-966).
     pub(super) fn check_candidates(&mut self, before: &Image) {
-        let has_damage = self.has_damage();
+        self.damage.refresh();
         for topic in self.catalog.image.topics() {
             let known = before.topic_by_id(topic.id);
             let min_isr = (known.into_iter().chain([topic]))
@@ -41,7 +41,9 @@ impl Inner {
                 let may_be_damaged = |id: BrokerId| {
                     let node = self.nodes.get(&id);
                     old.is_some()
-                        && ((self.fragile == Some(id) && (has_damage || !self.has_good_disk(id)))
+                        && ((self.fragile == Some(id)
+                            && (self.damage.of(&topic.name, *index).any
+                                || !self.has_good_disk(id)))
                             || node.is_some_and(|it| it.unopened.contains(&at))
                             || self.faulty.contains_key(&at))
                 };

@@ -1,8 +1,10 @@
 //! The state of all checks. Clients and nodes report events here, and each is checked at once.
 
+mod coordinators;
 mod damaged_leaders;
 mod min_isr;
 mod nodes;
+mod operations;
 mod readers;
 pub mod steps;
 
@@ -91,6 +93,12 @@ pub struct Inner {
     pub producer_ids: ProducerIds,
     /// Of the cluster, and of a single node while it has a borrowed disk.
     specifications: [steps::Specifications; 2],
+    coordinators: coordinators::Written,
+    effects: operations::Effects,
+    /// `None` in a test with its own clients, which can do anything.
+    pub(crate) scenario: Option<Arc<crate::scenario::Scenario>>,
+    /// The latest time that the wall clock of any node has shown.
+    pub(crate) wall_ms_max: i64,
     topics: BTreeMap<Uuid, TopicFacts>,
     by_name: BTreeMap<String, Uuid>,
     pub(crate) deleted_before: BTreeMap<TopicPartition, i64>,
@@ -99,7 +107,9 @@ pub struct Inner {
     damaged_leaders: damaged_leaders::Replicas,
     /// Partitions that the operator has tried to move.
     moved: BTreeSet<TopicPartition>,
-    /// The same by name: the topic can have been created again when the request arrives.
+    /// The replicas that some controller has taken from their nodes.
+    removed: BTreeSet<(BrokerId, TopicPartition)>,
+    /// The moved partitions by name: the topic can have been created again when the request arrives.
     moved_names: BTreeSet<(String, i32)>,
     /// Partitions for which an unclean election was requested.
     unclean: BTreeSet<TopicPartition>,
@@ -145,7 +155,6 @@ impl Inner {
             Some(topic) => self.damage.of(&topic.name, at.partition.0),
             None if at == METADATA => self.damage.of_metadata(),
             None => match self.catalog.name(at.topic_id) {
-                Some(metadata::names::OFFSETS_TOPIC) => self.damage.of_groups(),
                 Some(name) => self.damage.of(name, at.partition.0),
                 None => self.damage.of_all(),
             },
@@ -176,7 +185,8 @@ impl Inner {
     pub fn harmed_groups(&mut self) -> Marks {
         self.damage.refresh();
         // With its last write, the only voter can lose the creation of the topic.
-        if self.has_lost_compacted_records() || self.ledger.has_lost(&METADATA) {
+        let holds_groups = |name: &str| name == metadata::names::OFFSETS_TOPIC;
+        if self.has_lost_in(holds_groups) || self.ledger.has_lost(&METADATA) {
             return Marks {
                 any: true,
                 hides: Hidden::Anything,
@@ -184,7 +194,9 @@ impl Inner {
         }
         self.noticeable(
             self.damage.of_groups(),
-            self.unrepairable.iter().any(|at| self.may_hold_groups(*at)),
+            self.unrepairable
+                .iter()
+                .any(|at| self.is_in(*at, holds_groups)),
         )
     }
 
@@ -193,6 +205,21 @@ impl Inner {
         self.damage.refresh();
         self.noticeable(self.damage.of_all(), !self.unrepairable.is_empty())
             .any
+    }
+
+    /// Whether a topic that is not of the load has lost records, or has such damage.
+    pub(crate) fn is_harmed_beside_load(&mut self) -> bool {
+        self.damage.refresh();
+        let marks = self
+            .damage
+            .of_topics(|name| !self.by_name.contains_key(name));
+        let is_last_copy = self
+            .unrepairable
+            .iter()
+            .any(|at| !self.topics.contains_key(&at.topic_id));
+        self.has_lost_compacted_records()
+            || self.noticeable(marks, is_last_copy).any
+            || self.noticeable(self.damage.of_metadata(), is_last_copy).any
     }
 
     /// Whether the client may never finish, because something that it needs is damaged.
@@ -297,7 +324,9 @@ impl History {
     /// The time of the broker's wall clock. It must be reported often, and before and after each
     /// jump.
     pub fn broker_wall(&self, wall_ms: i64) {
-        self.lock().groups.wall(wall_ms);
+        let mut inner = self.lock();
+        inner.wall_ms_max = inner.wall_ms_max.max(wall_ms);
+        inner.groups.wall(wall_ms);
     }
 
     /// Committed offsets may expire after `retention_ms`.

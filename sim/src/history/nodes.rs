@@ -9,7 +9,7 @@ use types::{BrokerId, NextOffset, PartitionIndex, TopicPartition, Uuid};
 use world::{HarmLog, SeenAt};
 
 use super::{History, Inner};
-use crate::damage::{Hidden, Marks};
+use crate::damage::{Damage, Hidden, Marks};
 use crate::oracles::about;
 use crate::oracles::log::{Expected, LogOracle, partition_in, show};
 use crate::oracles::replicas::{Register, Terms};
@@ -39,6 +39,10 @@ pub(super) struct Node {
     logs: LogOracle,
     /// Its disk may have been full, or have failed, at some time in this run.
     disk_may_fail: bool,
+    /// It may have had other errors than a lack of space, or a log directory may have failed.
+    may_have_failed: bool,
+    /// The logs that have met an error. A full disk harms no others.
+    pub(super) troubled: BTreeSet<TopicPartition>,
     /// A read, write or sync of its current process can fail, for another reason than space.
     io_may_fail: bool,
     has_lost_power: bool,
@@ -66,6 +70,15 @@ impl Node {
     fn has_good_disk(&self) -> bool {
         !self.disk_may_fail && !self.was_wiped
     }
+
+    /// Whether errors of its disk can have hit this log.
+    fn may_have_errors(&self, at: TopicPartition) -> bool {
+        self.may_have_failed || (self.disk_may_fail && self.troubled.contains(&at))
+    }
+
+    fn has_good_log(&self, at: TopicPartition) -> bool {
+        !self.may_have_errors(at) && !self.was_wiped
+    }
 }
 
 impl Inner {
@@ -81,6 +94,46 @@ impl Inner {
     #[must_use]
     pub fn has_good_disk(&self, id: BrokerId) -> bool {
         self.nodes.get(&id).is_none_or(Node::has_good_disk)
+    }
+
+    /// Whether neither errors of the disk nor a wipe can have hit the node's log.
+    pub(super) fn has_good_log(&self, id: BrokerId, at: TopicPartition) -> bool {
+        self.nodes.get(&id).is_none_or(|it| it.has_good_log(at))
+    }
+
+    /// The same, and its files have no damage.
+    pub(crate) fn has_sound_log(&mut self, id: BrokerId, at: TopicPartition) -> bool {
+        self.has_good_log(id, at) && !self.has_damaged_log(id, at)
+    }
+
+    pub(crate) fn has_damaged_log(&mut self, id: BrokerId, at: TopicPartition) -> bool {
+        self.fragile == Some(id) && self.damage_of(at).any
+    }
+
+    /// Whether the files of the fragile node that `part` selects have damage.
+    pub(crate) fn is_damaged(&mut self, part: impl FnOnce(&Damage) -> Marks) -> bool {
+        self.damage.refresh();
+        part(&self.damage).any
+    }
+
+    pub(crate) fn log_end(&self, id: BrokerId, at: TopicPartition) -> Option<i64> {
+        Some(self.nodes.get(&id)?.logs.end(&at)?.0)
+    }
+
+    /// Whether the operator can have made the node delete its replica, or copy it to another directory.
+    fn may_have_dropped(&self, id: BrokerId, at: TopicPartition) -> bool {
+        self.moved.contains(&at)
+            && (self.redundancy.has_log_dirs || self.removed.contains(&(id, at)))
+    }
+
+    /// Whether an unclean election has lost records of one of these topics.
+    pub(crate) fn has_lost_in(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        (self.unclean.iter()).any(|at| self.is_in(*at, &is_wanted) && self.ledger.has_lost(at))
+    }
+
+    /// Whether the partition is in one of these topics, or in one that the catalog does not know.
+    pub(super) fn is_in(&self, at: TopicPartition, is_wanted: impl Fn(&str) -> bool) -> bool {
+        self.may_hold_groups(at) && self.catalog.name(at.topic_id).is_none_or(is_wanted)
     }
 
     /// Where the node is cutting its log, if that may be in a gap of compaction.
@@ -225,7 +278,11 @@ impl Inner {
         {
             self.ledger.damaged(at, 0..log_start.0);
         }
+        let may_have_dropped = self.may_have_dropped(id, at);
         let node = self.nodes.entry(id).or_default();
+        if matches!(event.seen, Seen::WentOffline { .. }) {
+            node.troubled.insert(at);
+        }
         if matches!(event.seen, Seen::WentOffline { .. }) && !node.failing.remove(&at) {
             node.unopened.insert(at);
         }
@@ -233,7 +290,7 @@ impl Inner {
             Seen::LogOpened {
                 log_end: NextOffset(0),
                 ..
-            } if self.moved.contains(&at) => node.logs.forget(&at),
+            } if may_have_dropped => node.logs.forget(&at),
             Seen::WentOffline { .. } => self.judge.check(
                 "V1",
                 may_be_missing || harmed.any || node.disk_may_fail,
@@ -273,8 +330,7 @@ impl Inner {
             .get(&at.topic_id)
             .is_none_or(|topic| topic.synced);
         let node = &self.nodes[&id];
-        let may_lose_unsynced =
-            node.has_lost_power || node.was_wiped || node.disk_may_fail || harmed.any;
+        let may_lose_unsynced = node.has_lost_power || !node.has_good_log(at) || harmed.any;
         // KIP-966: without syncs, a partition survives `min.insync.replicas - 1` unclean stops.
         // A stop counts until its replica has caught up.
         let replicas = self
@@ -284,7 +340,7 @@ impl Inner {
             .flat_map(Register::nodes);
         let unclean = replicas
             .map(|id| &self.nodes[&id])
-            .filter(|it| (it.has_crashed && !it.caught_up.contains(&at)) || it.disk_may_fail);
+            .filter(|it| (it.has_crashed && !it.caught_up.contains(&at)) || it.may_have_errors(at));
         // Then the longest log wins, even on a node that has lost nothing itself.
         let is_gone = || {
             self.registers
@@ -408,7 +464,7 @@ impl Inner {
                         || (it.io_may_fail && at != METADATA)
                         || it.false_alarms.contains(&at)
                 }) || is_damaged
-                    || self.moved.contains(&at)
+                    || id.is_some_and(|id| self.may_have_dropped(id, at))
             }
             Fault::ElectUncleanly => {
                 // The last candidate can have stopped before it created the log.
@@ -423,7 +479,7 @@ impl Inner {
                             .into_iter()
                             .flat_map(Register::nodes),
                     );
-                is_empty || self.may_be_unclean(at) || replicas.any(|id| !self.has_good_disk(id))
+                is_empty || self.may_be_unclean(at) || replicas.any(|id| !self.has_good_log(id, at))
             }
             Fault::HideDecision => self.damage_of(METADATA).any,
         }
@@ -450,12 +506,17 @@ impl History {
     /// The node's disk can fail, until a process starts after the last fault.
     pub fn disk_may_fail(&self, node: BrokerId) {
         self.disk_may_be_full(node);
-        self.lock().nodes.entry(node).or_default().io_may_fail = true;
+        let mut inner = self.lock();
+        let known = inner.nodes.entry(node).or_default();
+        (known.io_may_fail, known.may_have_failed) = (true, true);
     }
 
     /// From now on, the node's disk can be full.
     pub fn disk_may_be_full(&self, node: BrokerId) {
-        self.lock().nodes.entry(node).or_default().disk_may_fail = true;
+        let inner = &mut *self.lock();
+        let known = inner.nodes.entry(node).or_default();
+        known.disk_may_fail = true;
+        known.may_have_failed |= inner.redundancy.has_log_dirs;
     }
 
     /// Whether the node may need a restart to get its logs back. After a full disk it must not.
@@ -489,6 +550,7 @@ impl History {
         let mut inner = self.lock();
         inner.catalog.policies.stopped(node);
         inner.queue.stopped(node.0);
+        inner.effects.stopped(node);
         let is_healed = inner.draining;
         let known = inner.nodes.entry(node).or_default();
         if !is_clean {
@@ -510,7 +572,7 @@ impl History {
         let id = if known.disk_may_fail { "V19" } else { "V1" };
         let is_explained = known.io_may_fail
             || (known.disk_may_fail && !was_serving)
-            || (inner.fragile == Some(node) && inner.has_damage());
+            || inner.has_damaged_log(node, METADATA);
         inner.judge.check(id, is_explained, || {
             format!(
                 "node {} ended, and its disk had not failed: {error}",
@@ -578,7 +640,7 @@ impl History {
             let may_pass_over = |at, id| {
                 inner.unclean.contains(&at)
                     || inner.registers.get(&at).is_none_or(|it| it.is_blank(id))
-                    || !inner.nodes.get(&id).is_none_or(Node::has_good_disk)
+                    || !inner.nodes.get(&id).is_none_or(|it| it.has_good_log(at))
             };
             let before = inner.catalog.image.clone();
             inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
@@ -702,6 +764,7 @@ impl History {
             let node = inner.nodes.entry(id).or_default();
             node.cuts_in_gaps.insert(at, to);
         }
+        inner.effects.seen(id, at, &event.seen);
         inner.follow_damaged_leaders(id, at, &event.seen);
         inner.check_tiered_log(id, at, &event.seen);
         inner.check_log(id, at, event, harmed);

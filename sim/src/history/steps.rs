@@ -1,18 +1,29 @@
-//! Gives each step of a replica to the specifications (`specs/refinement`), and tells them the faults.
+//! Gives each step of a core to its checks and its specification (`specs/refinement`), which learns the faults.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use broker::StepObserver;
+use controller::Controller;
+use env::{Clock, Env};
+use group::GroupCoordinator;
 use metadata::Image;
 use raft::{QuorumConfig, QuorumReplica, ReplicaKey};
+use refinement::groups::Groups;
 use refinement::quorum::Quorum;
 use refinement::replication::Replication;
+use refinement::transactions::Transactions;
 use refinement::{Environment, Fault, Refusal};
+use state_machine::Step;
+use txn::TransactionCoordinator;
 use types::{BrokerId, TopicPartition};
+use world::SimEnv;
 
 use super::{History, Inner, METADATA};
 use crate::oracles::about;
+use crate::oracles::followers::Followers;
 use crate::oracles::log::show;
+use crate::oracles::operations::Operations;
 
 /// The invariant for the steps of partitions.
 pub const REPLICATION: &str = "R20";
@@ -38,6 +49,26 @@ pub struct Steps {
     history: History,
     node: BrokerId,
     has_own_disk: bool,
+    lag: Option<Lag>,
+    cores: Mutex<Cores>,
+}
+
+/// What the checks know of the cores. It ends with their process.
+#[derive(Debug, Default)]
+struct Cores {
+    controller: Operations,
+    groups: BTreeMap<TopicPartition, Groups>,
+    transactions: BTreeMap<TopicPartition, Transactions>,
+    followers: BTreeMap<TopicPartition, Followers>,
+}
+
+/// The clock of the process, and its `replica.lag.time.max.ms`.
+struct Lag(SimEnv, i64);
+
+impl std::fmt::Debug for Lag {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} ms", self.1)
+    }
 }
 
 impl Steps {
@@ -51,6 +82,53 @@ impl Steps {
             history: history.clone(),
             node,
             has_own_disk,
+            lag: None,
+            cores: Mutex::default(),
+        }
+    }
+
+    /// Also judges when leaders drop their followers.
+    pub(crate) fn timed(mut self, env: &SimEnv, configs: &BTreeMap<String, String>) -> Steps {
+        let image = Image::new(types::Uuid::ZERO).on_node(self.node, configs.clone());
+        self.lag = Some(Lag(
+            env.clone(),
+            image.broker_config().replica_lag_time_max_ms,
+        ));
+        self
+    }
+
+    fn cores(&self) -> MutexGuard<'_, Cores> {
+        self.cores.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks how a leader treats its followers, and what operations have done to a replica.
+    fn follow(
+        &self,
+        replica: &partition::Replica,
+        input: &partition::Input,
+        effects: &[partition::Effect],
+    ) {
+        let (at, step) = (replica.partition(), (replica, input, effects));
+        let (mut cores, inner) = (self.cores(), &mut *self.history.lock());
+        let mut isr: &[BrokerId] = &[];
+        if let Some(Lag(env, lag_ms)) = self.lag.as_ref().filter(|_| replica.is_leader()) {
+            let followers = cores.followers.entry(at).or_default();
+            followers.stepped(step, env.clock().mono(), *lag_ms, &mut inner.judge);
+            isr = followers.isr();
+        }
+        if self.has_own_disk {
+            inner.check_effects(step, isr);
+        }
+        if matches!(
+            input,
+            partition::Input::IoFailed { .. } | partition::Input::AppendFailed { .. }
+        ) {
+            inner
+                .nodes
+                .entry(self.node)
+                .or_default()
+                .troubled
+                .insert(at);
         }
     }
 
@@ -72,6 +150,10 @@ impl StepObserver for Steps {
                 .or_default()
                 .opened(replica, environment)
         });
+        self.cores().followers.remove(&at);
+        if self.has_own_disk {
+            self.history.lock().effects.opened(replica);
+        }
         self.history.lock().check_tiered_producers(replica);
         if let Some(node) = self.history.lock().nodes.get_mut(&self.node) {
             node.cuts_in_gaps.remove(&at);
@@ -96,6 +178,29 @@ impl StepObserver for Steps {
         self.judge(at, |it, environment| {
             (it.partitions.entry(at).or_default()).stepped(replica, input, effects, environment)
         });
+        self.follow(replica, input, effects);
+    }
+
+    fn groups_stepped(&self, replica: &partition::Replica, step: Step<'_, GroupCoordinator>) {
+        let mut cores = self.cores();
+        let spec = cores.groups.entry(replica.partition()).or_default();
+        (self.history.lock()).judge_groups(spec, replica, &step, self.has_own_disk);
+    }
+
+    fn transactions_stepped(
+        &self,
+        replica: &partition::Replica,
+        step: Step<'_, TransactionCoordinator>,
+    ) {
+        let mut cores = self.cores();
+        let spec = cores.transactions.entry(replica.partition()).or_default();
+        (self.history.lock()).judge_transactions(spec, replica, &step, self.has_own_disk);
+    }
+
+    fn controller_stepped(&self, step: Step<'_, Controller>) {
+        let (mut cores, inner) = (self.cores(), &mut *self.history.lock());
+        cores.controller.stepped(&step, &mut inner.judge);
+        inner.removed.extend(cores.controller.removed.drain(..));
     }
 
     fn quorum_opened(&self, config: &QuorumConfig, found: &raft::Recovered) {

@@ -6,7 +6,7 @@ use super::{Mutant, bug};
 pub(super) const BUGS: &[Mutant] = &[
     bug("CMP-below-retention", "storage", &["X13"], "",
         "retention deletes a segment although less than retention.bytes is left"),
-    bug("CMP-ignores-size", "storage", &["V25"], "",
+    bug("CMP-ignores-size", "storage", &["V24"], "",
         "retention ignores retention.bytes"),
     bug("CTL-drained-leads", "controller", &["C19"], "",
         "a broker that is drained keeps its partitions"),

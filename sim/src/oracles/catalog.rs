@@ -76,6 +76,11 @@ impl Catalog {
         self.names.get(&topic).map(String::as_str)
     }
 
+    /// Whether a topic has or had this name.
+    pub(crate) fn has_known(&self, name: &str) -> bool {
+        self.names.values().any(|it| it == name)
+    }
+
     /// All partitions.
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionRegistration> {
         self.image

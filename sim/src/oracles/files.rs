@@ -20,18 +20,15 @@ use crate::scenario::Scenario;
 /// are up to date.
 pub fn compare(world: &World, site: &Site) {
     let history = &site.history;
-    let has_damage = history.lock().has_damage();
     let mut first = BTreeMap::new();
-    for server in site
-        .servers
-        .iter()
-        .filter(|it| !has_damage || it.id != site.fragile().id)
-    {
+    for server in site.servers.iter() {
         for path in world.files(server.machine).into_keys() {
             let at = partition_in(&path)
                 .and_then(|(topic, index)| Some(partition_of(topic_id(history, topic)?, index)));
             let Some(at) = at.filter(|at| {
-                history.asking(*at, server.id).is_up_to_date && !history.lock().ledger.has_lost(at)
+                history.asking(*at, server.id).is_up_to_date
+                    && !history.lock().ledger.has_lost(at)
+                    && !history.lock().has_damaged_log(server.id, *at)
             }) else {
                 continue;
             };
@@ -68,7 +65,7 @@ pub fn compare(world: &World, site: &Site) {
 pub fn compare_tables(world: &World, site: &Site, scenario: &Scenario) {
     let history = &site.history;
     // A move between directories can leave an old copy.
-    if scenario.cluster.second_log_dir || history.lock().has_damage() {
+    if scenario.cluster.second_log_dir {
         return;
     }
     // Retention deletes at another offset on each replica.
@@ -90,6 +87,7 @@ pub fn compare_tables(world: &World, site: &Site, scenario: &Scenario) {
         let copies: Vec<_> = site
             .servers
             .iter()
+            .filter(|it| !history.lock().has_damaged_log(it.id, at))
             .filter(|it| isr.contains(&it.id) && history.asking(at, it.id).is_up_to_date)
             .map(|it| {
                 (
@@ -145,9 +143,11 @@ fn is_rewritten(header: &BatchHeader) -> bool {
     header.records_count <= header.last_offset_delta || header.delete_horizon().is_some()
 }
 
-/// The directories of replicas that were moved away, on nodes whose disks have always worked.
+/// The directories of replicas that were moved away or deleted, on nodes whose disks have always worked.
 #[must_use]
 pub fn leftovers(world: &World, site: &Site) -> Vec<String> {
+    // With damage, the catalog can be behind, and a node may not know whose directory it has.
+    let has_damage = site.history.lock().has_damage();
     let inner = site.history.lock();
     let mut left = Vec::new();
     for server in site.servers.iter().filter(|it| inner.has_good_disk(it.id)) {
@@ -162,7 +162,10 @@ pub fn leftovers(world: &World, site: &Site) -> Vec<String> {
                     .topic(topic)?
                     .partition(index.parse().ok()?)
             });
-            if partition.is_some_and(|it| !it.replicas.contains(&server.id)) {
+            let is_deleted = dir.rsplit_once('-').is_some_and(|(topic, index)| {
+                index.parse::<i32>().is_ok() && inner.catalog.has_known(topic) && !has_damage
+            });
+            if partition.map_or(is_deleted, |it| !it.replicas.contains(&server.id)) {
                 left.push(format!("node {} to delete {dir}", server.id.0));
             }
         }

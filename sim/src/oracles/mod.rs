@@ -4,22 +4,10 @@
 //! The checks run outside the nodes. They compare the answers that clients got with events that
 //! nodes report ([`env::Seen`]). They do not ask the broker.
 //!
-//! These invariants of the families L, R, P, T, G, X and W are not checked here:
-//!
-//! | Id | Why |
-//! |---|---|
-//! | L7, R11, R15, R18 | are steps towards R1 to R5, R13 and R14, which are checked |
-//! | R6, K9, K11 | are guards of the specifications, which R20 and K23 check |
-//! | T9, T15, T16, T18 | are steps towards T1, T2, T4, T11 and V7, which are checked |
-//! | T14 | is part of V7 |
-//! | G12 | is about the order of callbacks, which the tests of `client` check |
-//! | G13 | is G11 and T17 in groups with both protocols |
-//! | G15 | assignors are pure code without randomness or hash order, and a seed must repeat byte for byte |
-//! | X5, X8, X12 | are steps towards X1, X2 and X4, which are checked under crashes, truncation and retention |
+//! `invariants` lists what is checked, and `elsewhere` what stands for each other id.
 //!
 //! Some are checked by their effects. L2, L4 and L5 compare the broker's answers (ends of epochs,
-//! offsets by time, known producers) with the log. G14 compares an offset before and after a
-//! restart. G9 checks the first answer of each process.
+//! offsets by time, known producers) with the log. G9 checks the first answer of each process.
 
 pub(crate) mod about;
 pub mod access;
@@ -27,8 +15,11 @@ pub mod admin;
 pub mod bucket;
 pub mod catalog;
 pub mod elections;
+#[cfg(test)]
+mod elsewhere;
 pub mod expiry;
 pub mod files;
+pub(crate) mod followers;
 pub mod group;
 mod invariants;
 pub mod isr_changes;
@@ -37,6 +28,7 @@ pub mod ledger;
 pub mod liveness;
 pub mod log;
 pub mod markers;
+pub(crate) mod operations;
 pub mod producer;
 pub mod queue;
 pub mod quorum;

@@ -21,7 +21,7 @@ pub(super) fn judge(
     from: NodeId,
     request: &WriteTxnMarkersRequest,
 ) {
-    if history.lock().has_lost_compacted_records() {
+    if history.lock().has_lost_in(|name| name == TOPIC) {
         return;
     }
     let uncommitted = uncommitted(world, history, from);

@@ -7,12 +7,14 @@ mod fetch_loops;
 mod fetches_ahead;
 pub(crate) mod frames;
 mod recovery;
+pub(crate) mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Bytes;
 use env::Seen;
+use metadata::names::TRANSACTIONS_TOPIC;
 use protocol::{
     AlterPartitionRequest, ApiKey, FetchRequest, Message, Reader, VoteRequest,
     decode_request_header, decode_response,
@@ -26,6 +28,7 @@ use self::fetch_loops::FetchLoops;
 use self::fetches_ahead::FetchesAhead;
 use self::frames::Frames;
 use self::recovery::RecoveryFiles;
+use crate::damage::{Damage, Marks};
 use crate::faults::ambush::{self, Cue, FileKind};
 use crate::faults::process::DiskIn;
 use crate::faults::supervisor::Site;
@@ -62,6 +65,7 @@ struct Watcher {
     /// The nodes that have appended to a partition since they last opened their metadata log.
     at_work: BTreeSet<NodeId>,
     recovery: RecoveryFiles,
+    starts: retention::Starts,
     fetch_loops: FetchLoops,
     fetches_ahead: FetchesAhead,
     syncs: u64,
@@ -77,6 +81,7 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         voter_changes: BTreeMap::new(),
         at_work: BTreeSet::new(),
         recovery: RecoveryFiles::default(),
+        starts: retention::Starts::default(),
         fetch_loops: FetchLoops::default(),
         fetches_ahead: FetchesAhead::default(),
         syncs: 0,
@@ -145,7 +150,9 @@ impl Watcher {
             ApiKey::ALTER_PARTITION => Message::decode(body, version)
                 .ok()
                 .map(Asked::AlterPartition),
-            ApiKey::WRITE_TXN_MARKERS if self.has_sound_files(from) => {
+            ApiKey::WRITE_TXN_MARKERS
+                if self.has_sound_files(from, |it| it.of_topic(TRANSACTIONS_TOPIC)) =>
+            {
                 decisions::judge(world, history, from, &Message::decode(body, version).ok()?);
                 None
             }
@@ -179,7 +186,7 @@ impl Watcher {
         version: i16,
     ) -> Option<Cue> {
         match asked {
-            Asked::Vote(request) if self.has_sound_files(from) => {
+            Asked::Vote(request) if self.has_sound_files(from, Damage::of_metadata) => {
                 let (_, response) = decode_response::<VoteRequest>(frame, version).ok()?;
                 response
                     .topics
@@ -233,7 +240,7 @@ impl Watcher {
 
     fn renamed(&self, world: &mut World, node: NodeId, path: &Path) {
         if let Some(end) = snapshot_end(path)
-            && self.has_sound_files(node)
+            && self.has_sound_files(node, Damage::of_metadata)
         {
             let mut batches = Batches::new(world.written_bytes(node, path)).map_while(Result::ok);
             if let Some(voters) = batches.find_map(|it| voters_in(&it)) {
@@ -243,7 +250,7 @@ impl Watcher {
         }
         deletions::judge_segment(world, &self.site.history, node, path);
         deletions::judge_state(world, &self.site.history, node, path);
-        if self.has_sound_files(node) {
+        if self.has_sound_files(node, |it| it.around(path)) {
             (self.recovery).renamed(world, &self.site.history, node, path);
             // A snapshot that cannot be read counts as damaged.
             let id = self.site.servers[node.index()].id;
@@ -268,8 +275,8 @@ impl Watcher {
         // It takes long to find the path of a file, so only some syncs are checked.
         self.syncs += 1;
         if self.syncs.is_multiple_of(7)
-            && self.has_sound_files(node)
             && let Some(path) = world.path_of(node, file)
+            && self.has_sound_files(node, |it| it.around(path.as_ref()))
         {
             let (history, file) = (&self.site.history, path.as_ref());
             match FileKind::of(&path) {
@@ -298,6 +305,7 @@ impl Watcher {
         // Damage to an index excuses nothing else, but it needs a scan.
         let is_sound = || !is_fragile || world.harms(event.node).is_empty();
         (self.recovery).reported(world, &self.site.history, at, event, is_sound);
+        self.starts.reported(world, &self.site.history, at, event);
         let cue = match event.seen {
             Seen::HighWatermark { .. } if at == METADATA => {
                 return self.read_metadata(world, event.node);
@@ -347,10 +355,12 @@ impl Watcher {
         }
     }
 
-    fn has_sound_files(&self, node: NodeId) -> bool {
+    /// Whether the node has its own disk, without damage in the files that `part` selects.
+    fn has_sound_files(&self, node: NodeId, part: impl FnOnce(&Damage) -> Marks) -> bool {
         let fragile = self.site.fragile();
         node != fragile.machine
-            || (fragile.state().disk_in == DiskIn::Own && !self.site.history.lock().has_damage())
+            || (fragile.state().disk_in == DiskIn::Own
+                && !self.site.history.lock().is_damaged(part))
     }
 }
 

@@ -274,6 +274,35 @@ impl Queue {
         now < delivery.locked + at_least(self.rules.lock_ms)
     }
 
+    /// An acknowledgement that is sent well after the end of its lock fails.
+    fn judge_late_answer(&self, held: &[&Delivery], answer: Answer, judge: &mut Judge) {
+        for delivery in held {
+            let all = self
+                .tasks
+                .get(&delivery.place)
+                .into_iter()
+                .flat_map(|it| &it.said);
+            let own = Vec::from_iter(all.filter(|it| it.about.received == delivery.received));
+            // A fetch without an answer may have given the member a new lock.
+            let mut lost = self.unanswered.values();
+            let may_be_new = lost.any(|it| {
+                it.partitions.contains(&delivery.place.0)
+                    && own.iter().all(|said| it.sent < said.sent)
+            });
+            if let [said] = own[..]
+                && said.sent > delivery.received + at_most(self.rules.lock_ms)
+                && !may_be_new
+            {
+                judge.check("SH16", answer != Answer::Done, || {
+                    format!(
+                        "{said:?} succeeds after its lock of {} ms",
+                        self.rules.lock_ms
+                    )
+                });
+            }
+        }
+    }
+
     /// The leader of `term` has answered the last acknowledgements about `held`, which are of one partition.
     pub fn answered(
         &mut self,
@@ -302,6 +331,9 @@ impl Queue {
                 format!("at {now} a member has already lost {held:?}")
             });
         }
+        if only_time_ends && self.rules.is_prompt {
+            self.judge_late_answer(held, answer, judge);
+        }
         for delivery in held {
             let said = &mut self.tasks.entry(delivery.place).or_default().said;
             let own = said.iter().rposition(|it| {
@@ -327,4 +359,9 @@ impl Delivery {
 /// The shortest time that a node can take for `ms`. Its clock runs at most a fifth too fast.
 fn at_least(ms: u64) -> Time {
     ms * 750_000
+}
+
+/// The longest time that a node can take for `ms`, if no fault changes the rate of its clock.
+fn at_most(ms: u64) -> Time {
+    ms * 1_100_000 + 10_000_000
 }

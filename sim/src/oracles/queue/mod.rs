@@ -2,8 +2,6 @@
 //!
 //! `deliveries` judges each response at once. `audit` judges at the end why the group has passed each
 //! record. docs/internals/simulator.md says what the checks may assume.
-//!
-//! SH1 and SH5 are checked by their effects, as SH2 to SH4. Model M10 checks SH7 and SH8.
 
 mod audit;
 mod deliveries;

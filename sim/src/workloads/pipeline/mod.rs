@@ -182,8 +182,7 @@ pub async fn run(client: &Client, role: Role) {
 
 /// Whether the cluster has lost more than it promises to survive.
 pub(super) fn is_excused(client: &Client) -> bool {
-    let mut inner = client.history.lock();
-    inner.has_lost_compacted_records() || inner.has_lasting_damage()
+    client.history.lock().is_harmed_beside_load()
 }
 
 struct Actor<'a> {
