@@ -4,6 +4,7 @@
 //! The names are those of the catalogue of historic bugs; `mutant!("…")` marks the spot. A test compares
 //! the list with the sources.
 
+mod diskless;
 mod objects;
 mod own;
 mod promises;
@@ -46,6 +47,7 @@ const fn bug(
 /// Every planted bug, sorted by name.
 pub static MUTANTS: LazyLock<Vec<Mutant>> = LazyLock::new(|| {
     let mut all = [
+        diskless::BUGS,
         objects::BUGS,
         own::BUGS,
         promises::BUGS,

@@ -87,6 +87,8 @@ pub struct Scenario {
 
 /// The setting that makes a topic tiered.
 pub const TIERED: &str = "remote.storage.enable";
+/// The setting that makes a topic diskless.
+pub const DISKLESS: &str = "diskless.enable";
 
 /// The bucket that the nodes share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +102,16 @@ pub struct Bucket {
     /// Whether a client switches the tiering of topics, and their uploads.
     #[serde(default)]
     pub switches: bool,
+    /// Whether the topics that clients make are diskless, and whether that is what a client switches.
+    #[serde(default)]
+    pub diskless: bool,
+}
+
+impl Bucket {
+    /// The setting for the topics that clients make.
+    pub(crate) fn topic_key(self) -> &'static str {
+        if self.diskless { DISKLESS } else { TIERED }
+    }
 }
 
 /// What happens to each node before everything is read back.

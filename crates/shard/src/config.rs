@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use group::GroupCoordinator;
 use partition::{Effect, Input, Replica};
+use records::pointer::Pointer;
 use state_machine::Step;
 use txn::TransactionCoordinator;
 
@@ -42,6 +43,8 @@ pub struct ShardConfig {
 pub trait ReplicaObserver: Debug + Send + Sync {
     fn replica_opened(&self, replica: &Replica);
     fn replica_stepped(&self, replica: &Replica, input: &Input, effects: &[Effect]);
+    /// Its log has taken a pointer, whose header has the offset and the leader epoch.
+    fn pointer_appended(&self, replica: &Replica, pointer: &Pointer);
     fn groups_stepped(&self, replica: &Replica, step: Step<'_, GroupCoordinator>);
     fn transactions_stepped(&self, replica: &Replica, step: Step<'_, TransactionCoordinator>);
 }

@@ -13,6 +13,7 @@
 //! | `read` | plans reads, and runs them |
 //! | `replicate` | both sides of replication, and the repair of a replica |
 //! | `tiers` | tiered partitions: uploads, and reads from the bucket |
+//! | `diskless` | diskless partitions: the buffer, pointers and floors |
 //! | `maintain` | retention, log starts, checkpoints and compaction |
 //! | `coordinator` | runs the group, transaction and share coordinators |
 //! | `errands` | work that a shard hands over, because it waits |
@@ -30,6 +31,7 @@ mod task;
 
 mod partition;
 
+mod diskless;
 mod maintain;
 mod read;
 mod replicate;
@@ -42,6 +44,8 @@ pub mod flight;
 
 pub use self::config::{ReplicaObserver, ShardConfig};
 pub use self::coordinator::{Asked, Question};
+pub use self::diskless::buffer::{Buffer, DisklessStatus};
+pub use self::diskless::upload::upload_buffer;
 pub use self::errands::{Errand, Errands, MarkerOrder};
 pub use self::handle::{ByShard, Shards};
 pub use self::maintain::cleaner::Cleaner;

@@ -107,6 +107,8 @@ pub struct Produce {
     /// The memory of the client's request. It is set when all batches of that are validated.
     pub held: Option<SharedHeld>,
     pub credit: Option<Credit>,
+    /// Where the bucket has the batch. The log then gets a pointer.
+    pub stored: Option<Box<records::pointer::Location>>,
     pub reply: Reply<Produced>,
 }
 
@@ -165,6 +167,10 @@ impl Budget {
     }
 
     pub fn spend<D: env::Disk>(&mut self, answer: &FetchAnswer<D>) {
+        if answer.is_unresolved() {
+            // Only the reader learns its size, and whether its records are here yet.
+            return;
+        }
         let bytes = answer.size_hint();
         self.overdraft = self
             .overdraft
@@ -382,6 +388,11 @@ impl<D: env::Disk> FetchAnswer<D> {
             awaits_bucket: true,
             ..self
         }
+    }
+
+    /// Whether its plan needs [`Reader::resolve_fetch`](crate::Reader::resolve_fetch).
+    pub fn is_unresolved(&self) -> bool {
+        self.plan.as_ref().is_some_and(|it| it.unresolved.is_some())
     }
 
     pub fn is_urgent(&self) -> bool {

@@ -8,8 +8,9 @@ use env::objects::{ErrorKind, Listed, ObjectError, RetryPolicy, Retrying, WHOLE}
 use env::{Clock, Env, ObjectStore};
 use flow::wait::pause;
 use metadata::Image;
-use metadata::bucket::IndexRef;
+use metadata::bucket::{IndexRef, ObjectId};
 use records::crc32c;
+use records::pointer::Location;
 use types::{TopicPartition, knob, mutant};
 
 use crate::format::{BlockEntry, Extent, snapshot};
@@ -73,6 +74,21 @@ impl Part {
             bytes: block.bytes,
             crc: block.crc,
             ..Part::footer(partition, chunk)
+        }
+    }
+
+    /// A block of a shared object.
+    #[must_use]
+    pub fn shared(location: &Location) -> Part {
+        Part {
+            key: ObjectKey::shared(ObjectId {
+                space: location.space,
+                stamp: location.stamp,
+                nonce: location.nonce,
+            }),
+            position: location.block_position.into(),
+            bytes: location.block_bytes,
+            crc: location.block_crc,
         }
     }
 

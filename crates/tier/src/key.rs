@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! ottla-SPACE/topics/TOPIC_ID-PARTITION/STAMP-NONCE.chunk     or .manifest, .page
+//! ottla-SPACE/shared/STAMP-NONCE.batches
 //! ottla-SPACE/snapshots/OFFSET-TIME-NONCE.snapshot
 //! ottla-SPACE/offsets/TIME-NODE-NONCE.offsets
 //! ```
@@ -22,16 +23,19 @@ pub enum Kind {
     Chunk,
     Manifest,
     Page,
+    /// It has batches of many diskless partitions, and belongs to none.
+    Shared,
 }
 
 impl Kind {
-    const ALL: [Kind; 3] = [Kind::Chunk, Kind::Manifest, Kind::Page];
+    const OF_PARTITIONS: [Kind; 3] = [Kind::Chunk, Kind::Manifest, Kind::Page];
 
     fn extension(self) -> &'static str {
         match self {
             Kind::Chunk => "chunk",
             Kind::Manifest => "manifest",
             Kind::Page => "page",
+            Kind::Shared => "batches",
         }
     }
 }
@@ -42,6 +46,20 @@ pub struct ObjectKey {
     pub partition: TopicPartition,
     pub id: ObjectId,
     pub kind: Kind,
+}
+
+impl ObjectKey {
+    #[must_use]
+    pub fn shared(id: ObjectId) -> ObjectKey {
+        ObjectKey {
+            partition: TopicPartition {
+                topic_id: Uuid::ZERO,
+                partition: PartitionIndex(0),
+            },
+            id,
+            kind: Kind::Shared,
+        }
+    }
 }
 
 /// A snapshot of the metadata. Within a space, a later one is greater.
@@ -67,6 +85,7 @@ pub struct OffsetsKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
     Object(ObjectKey),
+    Shared(ObjectId),
     Snapshot(SnapshotKey),
     Offsets(OffsetsKey),
 }
@@ -128,6 +147,11 @@ impl Key {
                     nonce,
                 })
             }
+            ("shared", stamp) => Key::Shared(ObjectId {
+                space,
+                stamp: stamp.parse().ok()?,
+                nonce,
+            }),
             ("topics", name) => {
                 let (partition, stamp) = name.split_once('/')?;
                 let (topic_id, index) = partition.split_once('-')?;
@@ -142,7 +166,7 @@ impl Key {
                         stamp,
                         nonce,
                     },
-                    kind: Kind::ALL
+                    kind: Kind::OF_PARTITIONS
                         .into_iter()
                         .find(|it| it.extension() == extension)?,
                 })
@@ -151,6 +175,7 @@ impl Key {
         };
         let written = match key {
             Key::Object(it) => it.to_string(),
+            Key::Shared(id) => ObjectKey::shared(id).to_string(),
             Key::Snapshot(it) => it.to_string(),
             Key::Offsets(it) => it.to_string(),
         };
@@ -167,6 +192,9 @@ impl fmt::Display for ObjectKey {
         } = self.id;
         let (folder, topic) = (folder_of(space), hex(self.partition.topic_id));
         let (index, extension) = (self.partition.partition.0, self.kind.extension());
+        if self.kind == Kind::Shared {
+            return write!(f, "{folder}shared/{stamp:020}-{nonce:016x}.{extension}");
+        }
         write!(
             f,
             "{folder}topics/{topic}-{index}/{stamp:020}-{nonce:016x}.{extension}"

@@ -13,6 +13,7 @@
 //! | [`mod@format`] | the bytes of chunks, manifests, pages and metadata snapshots |
 //! | `bucket`, [`meter`] | checked reads and writes, and the counts of their requests |
 //! | `read` | the cache, reads by offset, searches by time, and retention |
+//! | [`shared`] | the objects that diskless partitions share, and reads through their pointers |
 //! | [`inventory`] | which objects a state of the metadata needs, and whether they are sound |
 //! | [`sweep`] | uploads metadata snapshots, and deletes the objects that nothing needs |
 //! | [`rewrite`] | turns chunks into one, for compaction and merges |
@@ -26,6 +27,7 @@ mod bucket;
 pub mod meter;
 
 mod read;
+pub mod shared;
 
 pub mod inventory;
 pub mod offsets;

@@ -14,7 +14,7 @@ use env::{Clock, Entropy, Env, Spawner};
 use flow::reminder::Reminder;
 use flow::wait::pause;
 use metadata::Image;
-use metadata::bucket::Spaces;
+use metadata::bucket::{ObjectId, Spaces};
 use rand_core::Rng;
 use types::{Mono, TopicPartition, mutant, sometimes};
 
@@ -163,6 +163,8 @@ async fn sweep<E: Env>(
         bucket,
         image,
         adopts,
+        lowest_floor: (image.spaces())
+            .map_or(0, |it| it.lowest_floor(image.heads().map(|it| it.1))),
         inventories: BTreeMap::new(),
         error: None,
     });
@@ -177,6 +179,7 @@ async fn sweep<E: Env>(
                     Some(Key::Object(key)) => {
                         judges[first].is_garbage(key).await && judges[1].is_garbage(key).await
                     }
+                    Some(Key::Shared(id)) => judges.iter().all(|it| it.is_shared_garbage(id)),
                     Some(Key::Snapshot(key)) => adopts && spaces.earlier.contains(&key.space),
                     Some(Key::Offsets(key)) => {
                         key.space != spaces.own || key.valid_from.0 < offsets_from
@@ -202,12 +205,18 @@ struct Judge<'a> {
     bucket: &'a Bucket,
     image: &'a Image,
     adopts: bool,
+    lowest_floor: i64,
     /// `None` if it cannot be read.
     inventories: BTreeMap<TopicPartition, Option<Inventory>>,
     error: Option<TierError>,
 }
 
 impl Judge<'_> {
+    fn is_shared_garbage(&self, id: ObjectId) -> bool {
+        (self.image.spaces())
+            .is_some_and(|it| it.is_shared_garbage(id, self.lowest_floor, self.adopts))
+    }
+
     async fn is_garbage(&mut self, key: ObjectKey) -> bool {
         let (head, adopts) = (self.image.head(key.partition), self.adopts);
         let verdict = |spaces: &Spaces, is_named| spaces.is_garbage(key.id, head, is_named, adopts);

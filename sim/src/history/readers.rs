@@ -242,6 +242,10 @@ impl History {
                 }
             };
             let header = *batch.header();
+            self.judge("O4", !header.attributes.is_pointer(), || {
+                let _about = about::record(answer.at, header.base_offset.0);
+                format!("a client gets the pointer {header:?} of {:?}", answer.at)
+            });
             let sound = batch.verify_crc().is_ok();
             batches.push(ReadBatch {
                 base: header.base_offset.0,

@@ -160,6 +160,12 @@ impl StepObserver for Steps {
         }
     }
 
+    fn pointer_appended(&self, replica: &partition::Replica, pointer: &records::pointer::Pointer) {
+        if self.has_own_disk {
+            self.history.lock().check_pointer(replica, pointer);
+        }
+    }
+
     fn replica_stepped(
         &self,
         replica: &partition::Replica,

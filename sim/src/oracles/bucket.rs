@@ -29,6 +29,7 @@ type Objects = BTreeMap<String, Bytes>;
 pub struct Tiers {
     /// The store.
     pub bucket: Bucket,
+    pub(crate) pointers: super::diskless::Pointers,
     /// The chunks whose batches are checked.
     checked: BTreeSet<String>,
     /// Keys that somebody else has written.
@@ -58,6 +59,7 @@ impl Tiers {
     pub fn new(bucket: Bucket) -> Tiers {
         Tiers {
             bucket,
+            pointers: BTreeMap::new(),
             checked: BTreeSet::new(),
             foreign: Vec::new(),
             lost: Objects::new(),
@@ -194,7 +196,7 @@ impl Inner {
     }
 
     /// Whether the checks have all committed metadata. With damage they can stay behind.
-    fn knows_heads(&mut self) -> bool {
+    pub(crate) fn knows_heads(&mut self) -> bool {
         let committed = self
             .registers
             .get(&METADATA)
@@ -324,6 +326,7 @@ impl Inner {
             format!("the foreign key {gone:?} was deleted")
         });
         if self.knows_heads() {
+            self.check_pointers(&mut tiers.pointers, &objects);
             let restored = tiers.restored(&objects, &image).transpose();
             self.judge.check("O7", restored.is_ok(), || {
                 restored.clone().err().unwrap_or_default()
@@ -485,7 +488,7 @@ impl Inner {
                         .head(key.partition)
                         .is_none_or(|it| it.version != key.id.stamp)
             }
-            _ => false,
+            _ => self.is_shared_garbage(key),
         });
         waiting.extend(
             garbage

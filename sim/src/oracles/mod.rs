@@ -14,6 +14,7 @@ pub mod access;
 pub mod admin;
 pub mod bucket;
 pub mod catalog;
+pub(crate) mod diskless;
 pub mod elections;
 #[cfg(test)]
 mod elsewhere;

@@ -15,6 +15,9 @@ pub(crate) struct Choices {
     /// Run with a bucket and tiered topics in every seed.
     #[arg(long, conflicts_with = "story")]
     tiered: bool,
+    /// Run with a bucket and diskless topics in every seed.
+    #[arg(long, conflicts_with = "story")]
+    diskless: bool,
     /// Add these features to every seed, with commas between their names.
     #[arg(long, value_name = "FEATURES", value_delimiter = ',', value_parser = features::parser(), conflicts_with = "story")]
     with: Vec<&'static Feature>,
@@ -61,7 +64,10 @@ impl Choices {
         if let Some(story) = self.given.story.or(in_turn) {
             return (story.draw(seed), Vec::new());
         }
-        let flags = [(self.tiered, "tiered")];
+        let flags = [
+            (self.tiered || self.diskless, "tiered"),
+            (self.diskless, "diskless"),
+        ];
         let mut required: Vec<_> = self.with.iter().map(|it| it.name).collect();
         required.extend(flags.iter().filter(|it| it.0).map(|it| it.1));
         super::draw_having(seed, self.given, &required)
@@ -81,6 +87,7 @@ impl Display for Choices {
             given.story.map(|it| format!("story {}", it.name)),
             flag(given.secure, "secure"),
             flag(self.tiered, "tiered"),
+            flag(self.diskless, "diskless"),
             flag(self.no_stories, "no-stories"),
         ];
         let features = self.with.iter().map(|it| format!("with {}", it.name));

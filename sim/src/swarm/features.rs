@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use super::pipeline::{self, Focus};
-use super::{chains, limits, load, queue, storage, tenants, tiers};
+use super::{chains, diskless, limits, load, queue, storage, tenants, tiers};
 use crate::cluster::has_full_disk;
 use crate::scenario::{Role, Scenario};
 
@@ -264,6 +264,13 @@ pub(super) const VARIATIONS: &[Feature] = &[
         percent: [0, 0],
         suits: tiers::suits,
         add: tiers::add,
+    },
+    Feature {
+        name: "diskless",
+        about: "most tiered topics are diskless",
+        percent: [0, 0],
+        suits: diskless::suits,
+        add: diskless::add,
     },
     Feature {
         name: "settings",

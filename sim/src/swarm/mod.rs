@@ -10,6 +10,7 @@ pub(crate) mod chains;
 mod choices;
 mod clients;
 pub(crate) mod cluster;
+mod diskless;
 pub(crate) mod faults;
 mod features;
 mod limits;

@@ -18,6 +18,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         latency_ms: rng.magnitude(1, 60),
         faults: rng.coin(),
         switches: rng.chance(250_000),
+        diskless: false,
     });
     let cluster = &mut scenario.cluster;
     cluster.segment_bytes_max = cluster

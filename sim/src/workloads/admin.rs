@@ -196,8 +196,8 @@ async fn create(
 ) -> Option<Topic> {
     client.history.lock().admin.creating(&name, partitions);
     let mut new = NewTopic::new(name.as_str()).partitions(partitions as i32);
-    if client.scenario.bucket.is_some() {
-        new = new.config(scenario::TIERED, "true");
+    if let Some(bucket) = client.scenario.bucket {
+        new = new.config(bucket.topic_key(), "true");
     }
     match admin.create_topics(&[new], false).await {
         Ok(answers) => {

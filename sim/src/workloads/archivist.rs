@@ -1,6 +1,6 @@
 //! A client that changes how topics are tiered while others use them. It starts and stops the uploads of
 //! the load's topics. It also makes tiered topics of its own, and deletes them or ends their tiering, so
-//! that sweeps must delete their objects (O8).
+//! that sweeps must delete their objects (O8). A diskless topic stays tiered, so there it switches `diskless.enable`.
 
 use client::Admin;
 use client::admin::{ConfigChange, Resource};
@@ -10,7 +10,7 @@ use world::seed::Draw;
 use super::start::Clients;
 use super::{Client, Workload, admin};
 use crate::history::Needs;
-use crate::scenario::{Scenario, TIERED};
+use crate::scenario::{DISKLESS, Scenario, TIERED};
 
 const PAUSE_MS_MAX: u64 = 2_000;
 
@@ -29,6 +29,7 @@ fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
 async fn run(client: Client, process: u64) {
     let (mut dice, mut admin) = (client.dice(), Admin::new(&client.env, client.options()));
     let topics = &client.scenario.topics;
+    let is_diskless = client.scenario.bucket.is_some_and(|it| it.diskless);
     for round in 0.. {
         client.pause(&mut dice, PAUSE_MS_MAX).await;
         if client.history.is_draining() {
@@ -36,7 +37,7 @@ async fn run(client: Client, process: u64) {
         }
         if topics.is_empty() || dice.chance(300_000) {
             let name = format!("archive-{process}-{round}");
-            let (wait_ms, ends_tiering) = (dice.below(PAUSE_MS_MAX), dice.coin());
+            let (wait_ms, ends_tiering) = (dice.below(PAUSE_MS_MAX), dice.coin() && !is_diskless);
             let moment = async {
                 client.sleep_ms(wait_ms).await;
                 if ends_tiering {
@@ -46,6 +47,9 @@ async fn run(client: Client, process: u64) {
                 }
             };
             admin::create_and_renew(&client, &mut admin, name.clone(), moment).await;
+        } else if is_diskless {
+            let topic = &topics[dice.index(topics.len())];
+            set(&client, &mut admin, &topic.name, &[(DISKLESS, dice.coin())]).await;
         } else {
             let topic = &topics[dice.index(topics.len())];
             // Without uploads, retention deletes records that the bucket lacks.

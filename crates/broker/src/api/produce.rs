@@ -10,10 +10,12 @@ mod checks;
 mod schemas;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use env::{Clock, Env};
 use flow::memory::{PRIVATE_BYTES, SharedHeld};
 use flow::wait::rare_pause;
+use metadata::{Image, TopicImage};
 use partition::Acks;
 use protocol::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
@@ -72,7 +74,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
     let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
     let mut waiting = Vec::new();
-    let mut is_producer = None;
+    let (mut is_producer, mut diskless) = (None, Vec::new());
     for topic_data in request.topic_data {
         let topic = allowed.and_then(|()| match call.to.version {
             13.. => call.access.topic_by_id(Write, &image, topic_data.topic_id),
@@ -156,9 +158,13 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
                         timeout_ms: request.timeout_ms,
                         held: None,
                         credit: None,
+                        stored: None,
                         reply,
                     };
-                    accepted.add(context.shards.shard_of(&partition), produce);
+                    match topic.is_ok_and(|it| has_floor(it, data.index)) {
+                        true => diskless.push(produce),
+                        false => accepted.add(context.shards.shard_of(&partition), produce),
+                    }
                 }
                 Err(refusal) => {
                     out.error_code = refusal.code.0;
@@ -180,7 +186,12 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
         }
     }
     let (held, shared) = call.held.take().share(answer_bytes, was_over_limit);
-    send(context, accepted, shared, began).await;
+    send(context, accepted, &shared, began).await;
+    if !diskless.is_empty() {
+        let request = (call.peer.addr.ip(), began);
+        Box::pin(buffer(context, &image, diskless, &shared, request)).await;
+    }
+    drop(shared);
     let (to, context, listener) = (call.to, context.clone(), call.peer.listener);
     let span = call.peer.span.clone();
     let finish = async move {
@@ -250,7 +261,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
 async fn send<E: Env>(
     context: &Context<E>,
     accepted: ByShard<Produce>,
-    held: SharedHeld,
+    held: &SharedHeld,
     began: Mono,
 ) {
     let mut without_credit = Vec::new();
@@ -276,6 +287,34 @@ async fn send<E: Env>(
         .await;
         context.telemetry.counters.waited_for_credit(waited);
     }
+}
+
+/// Whether the partition is or was diskless.
+fn has_floor(topic: &TopicImage, index: i32) -> bool {
+    let head = || topic.partition(index)?.head.as_deref();
+    topic.config.tiering.is_some() && head().is_some_and(|it| it.floor.is_some())
+}
+
+/// Leaves the batches in the buffer for the bucket, and sends those on that go through the disks.
+async fn buffer<E: Env>(
+    context: &Context<E>,
+    image: &Image,
+    batches: Vec<Produce>,
+    held: &SharedHeld,
+    request: (IpAddr, Mono),
+) {
+    let mut for_disks = ByShard::default();
+    for mut batch in batches {
+        batch.held = Some(held.clone());
+        let batch = match &context.shards.tiers {
+            Some(tiers) => (tiers.buffer.offer(&context.env, image, request, batch)).await,
+            None => Some(batch),
+        };
+        if let Some(batch) = batch {
+            for_disks.add(context.shards.shard_of(&batch.partition), batch);
+        }
+    }
+    send(context, for_disks, held, request.1).await;
 }
 
 fn place_result(out: &mut PartitionProduceResponse, result: Result<Produced, ErrorCode>) {

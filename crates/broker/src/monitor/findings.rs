@@ -17,7 +17,7 @@ use crate::config::{address, is_local_host};
 use crate::context::Context;
 use crate::monitor::{self, ReplicaSample};
 
-pub use super::bucket::{BucketStatus, StoreRequests};
+pub use super::bucket::{BucketStatus, DisklessStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
 
 pub use metadata::findings::{

@@ -8,7 +8,7 @@ use env::{Clock, Entropy, Env, ObjectStore};
 use flow::wait::pause;
 use metadata::Image;
 use rand_core::Rng;
-use shard::{Tiers, Uploads};
+use shard::{Buffer, Tiers, Uploads};
 use tier::format::offsets::{self, GroupOffset};
 use tier::key::OffsetsKey;
 use tier::{Bucket, Cache, Downloads};
@@ -28,14 +28,22 @@ pub(super) struct BucketTasks {
 }
 
 impl BucketTasks {
-    /// `image` has the node's settings.
-    pub fn new<E: Env>(env: &E, store: Arc<dyn ObjectStore>, image: &Image) -> BucketTasks {
+    /// `image` has the node's settings. Small requests keep their part of `request_bytes_max` while their
+    /// batches wait for an upload.
+    pub fn new<E: Env>(
+        env: &E,
+        store: Arc<dyn ObjectStore>,
+        image: &Image,
+        request_bytes_max: usize,
+    ) -> BucketTasks {
         let config = &image.broker_config().objects;
         let timeout = Duration::from_millis(config.request_timeout_ms.cast_unsigned());
         let bucket = Arc::new(Bucket::new(store, env.clock(), timeout));
         let bytes_max = usize::try_from(config.cache_bytes).unwrap_or(usize::MAX);
         let (cache, downloads) = Cache::new(bucket, env.clock().clone(), bytes_max);
-        let (tiers, uploads) = Tiers::new(cache);
+        let buffer_bytes = usize::try_from(config.diskless.buffer_bytes).unwrap_or(usize::MAX);
+        let (tiers, uploads) =
+            Tiers::new(cache, Buffer::new(buffer_bytes.min(request_bytes_max / 4)));
         BucketTasks {
             tiers,
             downloads,
@@ -73,6 +81,10 @@ impl BucketTasks {
             "bucket-offsets",
             upload_offsets(context.clone(), self.tiers.cache.bucket.clone()),
         );
+        let (node, tiers) = (context.clone(), self.tiers.clone());
+        tasks.spawn("bucket-buffer", async move {
+            shard::upload_buffer(&node.env, &node.shards, &tiers).await;
+        });
         let context = context.clone();
         tasks.spawn("bucket-uploads", async move {
             let controller = &context.cluster.controller;

@@ -9,6 +9,7 @@ use controller::Controller;
 use group::GroupCoordinator;
 use quorum::QuorumObserver;
 use raft::{QuorumConfig, QuorumReplica, ReplicaKey};
+use records::pointer::Pointer;
 use shard::ReplicaObserver;
 use state_machine::Step;
 use txn::TransactionCoordinator;
@@ -33,6 +34,8 @@ pub trait StepObserver: Debug + Send + Sync {
     fn groups_stepped(&self, _: &partition::Replica, _: Step<'_, GroupCoordinator>) {}
     fn transactions_stepped(&self, _: &partition::Replica, _: Step<'_, TransactionCoordinator>) {}
     fn controller_stepped(&self, _: Step<'_, Controller>) {}
+    /// The log of a diskless partition has taken a pointer.
+    fn pointer_appended(&self, _: &partition::Replica, _: &Pointer) {}
 }
 
 /// Lets the shards and the quorum each see their part of a [`StepObserver`].
@@ -51,6 +54,10 @@ impl ReplicaObserver for Observer {
         effects: &[partition::Effect],
     ) {
         self.0.replica_stepped(replica, input, effects);
+    }
+
+    fn pointer_appended(&self, replica: &partition::Replica, pointer: &Pointer) {
+        self.0.pointer_appended(replica, pointer);
     }
 
     fn groups_stepped(&self, replica: &partition::Replica, step: Step<'_, GroupCoordinator>) {

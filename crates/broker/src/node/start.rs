@@ -179,8 +179,8 @@ impl<E: Env> Node<E> {
         let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
         let replication = Replication::new(replication_config(&config), image.clone());
         let (errands, errand_queue) = Errands::new();
-        let bucket =
-            (config.cluster.objects.clone()).map(|it| BucketTasks::new(&env, it.0, &empty));
+        let bucket = (config.cluster.objects.clone())
+            .map(|it| BucketTasks::new(&env, it.0, &empty, config.limits.queued_request_bytes_max));
         let tiers = bucket.as_ref().map(|it| it.tiers.clone());
         let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, &tiers, errands);
         let is_broker = config.cluster.roles != Roles::Controller;

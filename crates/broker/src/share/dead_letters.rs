@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use channel::Dialer;
 use env::{Clock, Env, Spawner};
+use flow::permit::NO_CLIENT;
 use flow::wait::within;
 use metadata::{Image, TopicImage};
 use partition::Acks;
@@ -312,6 +313,7 @@ async fn append_here<E: Env>(
     let (reply, result) = oneshot::channel();
     let produce = Produce {
         credit: None,
+        stored: None,
         partition,
         batch: records::validate(batch, &policy).map_err(|it| it.message)?,
         writer: None,
@@ -320,8 +322,18 @@ async fn append_here<E: Env>(
         held: None,
         reply,
     };
-    let shard = services.shards.queue_of(&partition);
-    let _ = shard.send(ShardMessage::Produce(vec![produce])).await;
+    let produce = match &services.shards.tiers {
+        Some(tiers) => {
+            let (env, image) = (&services.env, services.cluster.image());
+            let request = (NO_CLIENT, env.clock().mono());
+            tiers.buffer.offer(env, &image, request, produce).await
+        }
+        None => Some(produce),
+    };
+    if let Some(produce) = produce {
+        let shard = services.shards.queue_of(&partition);
+        let _ = shard.send(ShardMessage::Produce(vec![produce])).await;
+    }
     let result = within(&services.env, COMMIT_MS + NETWORK_MS, result).await;
     let result = (result.and_then(Result::ok)).unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
     result.map(drop).map_err(|error| error.to_string())

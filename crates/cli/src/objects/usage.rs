@@ -67,6 +67,7 @@ pub(super) fn run(args: &ShowUsage, output: Output) -> Result<Exit> {
                         *known = key.max(*known);
                         (key.space, None)
                     }
+                    Some(Key::Shared(id)) => (id.space, None),
                     Some(Key::Offsets(key)) => (key.space, None),
                     None => continue,
                 };

@@ -26,6 +26,7 @@ use types::{ErrorCode, Mono, Offset, TopicPartition, knob};
 use self::open::{OpenLog, log_config};
 use self::waiting::{Consumers, Fetches, Requests};
 use super::message::Install;
+use crate::diskless::replica::Pointed;
 use crate::read::tails::Demand;
 use crate::replicate::following::Following;
 use crate::replicate::leading::PastEnds;
@@ -73,6 +74,7 @@ pub(crate) struct Partition<E: Env> {
     pub condition: Condition,
     /// It has been elected, but must start anew. It looks for its manifest again at this time.
     pub awaits_manifest: Option<Mono>,
+    pub pointed: Pointed,
 }
 
 impl<E: Env> Partition<E> {
@@ -119,6 +121,7 @@ impl<E: Env> Partition<E> {
             cut: None,
             condition: Condition::default(),
             awaits_manifest: None,
+            pointed: Pointed::default(),
         }
     }
 
@@ -148,7 +151,9 @@ impl<E: Env> Partition<E> {
             return;
         }
         self.awaits_manifest = None;
-        if leader == work.config.me && !self.agrees_with_bucket(work) {
+        if leader == work.config.me
+            && (!self.agrees_with_bucket(work) || self.cuts_outdated_tail(work))
+        {
             return;
         }
         let is_new_epoch = leader_epoch > self.replica.leader_epoch();
@@ -284,6 +289,9 @@ impl<E: Env> Partition<E> {
                         }
                         failed = Some((token, append_error(&error)));
                         break;
+                    }
+                    if batch.1.attributes.is_pointer() {
+                        self.note_pointer(work, (base_offset, leader_epoch), batch.0);
                     }
                     let is_affordable = work.write_rate.allows(batch.0.len(), now.mono);
                     (self.driver.log).serve_late_readers(batch.0.len(), is_affordable);

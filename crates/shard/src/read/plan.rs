@@ -1,5 +1,7 @@
 //! Reads of a partition: records, offsets, leader epochs and sizes.
 
+use std::sync::Weak;
+
 use env::Env;
 use partition::Readable;
 use storage::Rest;
@@ -10,6 +12,7 @@ use types::{ErrorCode, LeaderEpoch, NextOffset, mutant};
 
 use super::planned::PlannedRead;
 use super::tails::Demand;
+use crate::diskless::reads::Unresolved;
 use crate::message::{
     Budget, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, Isolation, OffsetFound,
     OffsetQuery, OffsetSpec, Requester,
@@ -78,7 +81,10 @@ impl<E: Env> Partition<E> {
             return FetchAnswer::lasting_failure(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let is_consumer = matches!(fetch.requester, Requester::Consumer { .. });
-        if is_consumer && let Some(plan) = &answer.plan {
+        if is_consumer && let Some(plan) = &mut answer.plan {
+            if let Some(unresolved) = &mut plan.unresolved {
+                unresolved.waiter = fetch.waiter.clone();
+            }
             self.driver.log.note_consumer(plan.records.size_hint());
         }
         answer.lacks_acknowledged =
@@ -171,6 +177,13 @@ impl<E: Env> Partition<E> {
         }
         let from = wanted.offset.max(answer.log_start);
         let bytes_max = budget.bytes.min(wanted.bytes_max);
+        let resolves = isolation != partition::Isolation::LogEnd && self.may_have_pointers(from);
+        let unresolved = resolves.then(|| Unresolved {
+            bytes_max,
+            min_one: budget.min_one,
+            waiter: Weak::new(),
+        });
+        let bytes_max = (unresolved.as_ref()).map_or(bytes_max, Unresolved::logged_bytes_max);
         self.driver.is_used = true;
         match (self.driver.log).read(from, end, bytes_max, budget.min_one) {
             Ok(plan) => {
@@ -185,6 +198,7 @@ impl<E: Env> Partition<E> {
                     partition: self.id,
                     fence: self.replica.fence(),
                     records: plan,
+                    unresolved,
                     aborted,
                 }));
             }

@@ -8,12 +8,16 @@ use storage::read::ReadPlan;
 use storage::transactions::AbortedPlan;
 use types::{ErrorCode, TopicPartition};
 
+use crate::diskless::reads::Unresolved;
+
 /// Only the [`Reader`](crate::Reader) can run it.
 pub struct PlannedRead<D: Disk> {
     pub(crate) partition: TopicPartition,
     /// After a truncation, the same offsets can have other records. An error is not about those.
     pub(crate) fence: Fence,
     pub(crate) records: ReadPlan<D>,
+    /// Set if `records` can have pointers that the reader must not get.
+    pub(crate) unresolved: Option<Unresolved>,
     /// For a reader of committed records.
     pub(crate) aborted: Option<AbortedPlan<D>>,
 }

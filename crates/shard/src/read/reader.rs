@@ -7,15 +7,16 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use env::Env;
+use env::{Clock, Env};
 use flow::permit::FairSemaphore;
 use flow::slice::TimeSlice;
 use flow::wait::{pause, rare_pause, within};
 use futures_util::future::join_all;
 use partition::Fence;
+use records::Batch;
 use storage::error::ReadError;
 use storage::{ReadAhead, Yield};
-use types::{ErrorCode, LeaderEpoch, Offset, TimestampMs, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, Mono, Offset, TimestampMs, TopicPartition};
 
 use super::plan::read_error;
 use crate::{Batches, EpochAnswer, OffsetFound, PlannedRead, Read, ShardMessage, Shards};
@@ -38,8 +39,8 @@ pub struct ReaderConfig {
 
 /// Runs the reads that the shards of a node have planned.
 pub struct Reader<E: Env> {
-    pub(super) env: E,
-    shards: Arc<Shards<E::Disk>>,
+    pub(crate) env: E,
+    pub(crate) shards: Arc<Shards<E::Disk>>,
     pub(super) read_ahead: ReadAhead<E::Disk>,
     pub(super) config: ReaderConfig,
 }
@@ -73,7 +74,12 @@ impl<E: Env> Reader<E> {
     }
 
     /// Runs one plan.
-    pub async fn read(&self, plan: PlannedRead<E::Disk>, pattern: ReadPattern) -> Read {
+    pub async fn read(&self, mut plan: PlannedRead<E::Disk>, pattern: ReadPattern) -> Read {
+        if plan.unresolved.is_some()
+            && let Some(nothing) = Box::pin(self.resolve_alone(&mut plan)).await
+        {
+            return nothing;
+        }
         let records = match pattern {
             ReadPattern::Once => plan.records.run().await,
             ReadPattern::Sequential => plan.records.run_ahead(&self.read_ahead).await,
@@ -118,19 +124,21 @@ impl<E: Env> Reader<E> {
             OffsetFound::Search(search) => (search, None),
             OffsetFound::Tiered(search, tiered) => (search, Some(tiered)),
         };
-        let mut slice = SearchSlice(self.time_slice(client));
+        let timeout_ms =
+            (self.shards.replication.image().broker_config().objects).search_timeout_ms;
+        let mut slice = SearchSlice {
+            time: self.time_slice(client),
+            reader: self,
+            merged_end: tiered.as_ref().map_or(Offset(0), |it| it.offsets.end),
+            deadline: self.env.clock().mono().after_ms(timeout_ms),
+            result: Ok(()),
+        };
         let mut found = search
             .run(&mut slice)
             .await
             .map_err(|error| read_error(&error))?;
+        slice.result?;
         if let Some(tiered) = tiered {
-            let timeout_ms = self
-                .shards
-                .replication
-                .image()
-                .broker_config()
-                .objects
-                .search_timeout_ms;
             let searched = within(
                 &self.env,
                 timeout_ms,
@@ -189,7 +197,12 @@ impl<E: Env> Reader<E> {
         TimeSlice::new(&self.env, &self.config.huge_batches, client)
     }
 
-    async fn report(&self, id: TopicPartition, fence: Fence, error: ReadError) -> ErrorCode {
+    pub(crate) async fn report(
+        &self,
+        id: TopicPartition,
+        fence: Fence,
+        error: ReadError,
+    ) -> ErrorCode {
         let topic = (self.shards.replication.image().topic_by_id(id.topic_id))
             .map(|it| it.name.to_string());
         tracing::error!(target: LOGGER, event = "read_failed", topic, partition = id.partition.0, %error, "a read failed");
@@ -202,12 +215,28 @@ impl<E: Env> Reader<E> {
     }
 }
 
-/// Lets a lookup by time share its thread.
-struct SearchSlice<'a, E: Env>(TimeSlice<'a, E>);
+/// Lets a lookup by time share its thread, and follow pointers.
+struct SearchSlice<'a, E: Env> {
+    time: TimeSlice<'a, E>,
+    reader: &'a Reader<E>,
+    /// The search of the chunks covers the pointers before it.
+    merged_end: Offset,
+    deadline: Mono,
+    /// After an error, the lookup has left out pointers.
+    result: Result<(), ErrorCode>,
+}
 
 impl<E: Env> Yield for SearchSlice<'_, E> {
     fn yield_if_due(&mut self) -> impl Future<Output = ()> + Send {
-        self.0.yield_if_due()
+        self.time.yield_if_due()
+    }
+
+    async fn resolve(&mut self, pointer: Batch) -> Option<Batch> {
+        if self.result.is_err() || pointer.header().last_offset() < self.merged_end {
+            return None;
+        }
+        let batch = Box::pin(self.reader.batch_of(&pointer, self.deadline)).await;
+        batch.map_err(|error| self.result = Err(error)).ok()
     }
 
     fn run_codec<T: Send + 'static>(
@@ -216,6 +245,6 @@ impl<E: Env> Yield for SearchSlice<'_, E> {
         step: impl Fn(usize) -> T + Clone + Send + 'static,
         needs_more: fn(&T) -> bool,
     ) -> impl Future<Output = T> + Send {
-        self.0.run_codec(bytes_max, step, needs_more)
+        self.time.run_codec(bytes_max, step, needs_more)
     }
 }

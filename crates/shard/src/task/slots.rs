@@ -22,6 +22,7 @@ use super::work::{Job, Work};
 use crate::Shard;
 use crate::coordinator::questions::Questions;
 use crate::coordinator::{self, Coordinator, Event, Question};
+use crate::diskless::replica::Pointed;
 use crate::message::{Install, Produce};
 use crate::partition::Partition;
 use crate::partition::open::{self, Mode, OpenLog, Source};
@@ -56,6 +57,8 @@ pub(crate) struct Opening {
     is_removed: bool,
     condition: Condition,
     before_move: Option<BeforeMove>,
+    /// `None` unless the log was open before.
+    pointed: Option<Pointed>,
 }
 
 /// What the replica knew when its log was closed for a move. The files do not say it.
@@ -78,6 +81,7 @@ impl Opening {
             is_removed: false,
             condition: Condition::default(),
             before_move: None,
+            pointed: None,
         })
     }
 
@@ -288,6 +292,8 @@ impl<E: Env> Shard<E> {
             questions: Questions::default(),
         });
         hosted.partition.condition = opening.condition;
+        hosted.partition.pointed =
+            Pointed::opened(opening.pointed, hosted.partition.replica.log_end());
         // A directory that has failed meanwhile has told only the logs that were open.
         let dir = work.logs.placement().home_of(install.partition);
         if !dir.is_online() && !types::mutant!("OWN-opens-late") {
@@ -351,6 +357,7 @@ impl<E: Env> Shard<E> {
     fn close(&mut self, mut partition: Partition<E>) {
         let (work, id) = (&mut self.work, partition.id);
         let mut opening = Opening::new(partition.stop(work), Mode::Existing);
+        opening.pointed = Some(std::mem::take(&mut partition.pointed));
         if partition.driver.is_to_be_reopened() {
             let registration = &partition.registration;
             let has_followers =

@@ -36,7 +36,7 @@ pub(super) struct Deletion {
     pub reply: Reply<Offset>,
 }
 
-pub(super) struct Heads<'a, E> {
+pub(crate) struct Heads<'a, E> {
     env: &'a E,
     replication: &'a Replication,
     ask: &'a Ask<'a>,
@@ -101,7 +101,7 @@ impl<'a, E: Env> Heads<'a, E> {
         }
     }
 
-    pub async fn delete_all(&self, mut deletions: mpsc::UnboundedReceiver<Deletion>) {
+    pub(super) async fn delete_all(&self, mut deletions: mpsc::UnboundedReceiver<Deletion>) {
         let deletions = stream::poll_fn(|cx| deletions.poll_recv(cx));
         deletions
             .for_each_concurrent(None, |it| self.delete(it))

@@ -15,10 +15,10 @@
 mod reads;
 pub(crate) mod replica;
 
-mod heads;
+pub(crate) mod heads;
 mod rewrite;
-mod schedule;
-mod upload;
+pub(crate) mod schedule;
+pub(crate) mod upload;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -29,13 +29,15 @@ use tokio::sync::mpsc;
 use types::TopicPartition;
 
 use self::heads::{Deletion, Heads};
-use crate::{Reader, Shards};
+use crate::diskless::floors;
+use crate::{Buffer, Reader, Shards};
 
 const LOGGER: &str = "ottla_broker::objects";
 
 /// What the shards of a node with a bucket share.
 pub struct Tiers {
     pub cache: Arc<Cache>,
+    pub buffer: Buffer,
     /// Needs no bound: each belongs to a request, and ends soon.
     deletions: mpsc::UnboundedSender<Deletion>,
     status: Mutex<UploadStatus>,
@@ -60,10 +62,11 @@ pub struct Uploads {
 
 impl Tiers {
     #[must_use]
-    pub fn new(cache: Arc<Cache>) -> (Arc<Tiers>, Uploads) {
+    pub fn new(cache: Arc<Cache>, buffer: Buffer) -> (Arc<Tiers>, Uploads) {
         let (sender, deletions) = mpsc::unbounded_channel();
         let tiers = Arc::new(Tiers {
             cache,
+            buffer,
             deletions: sender,
             status: Mutex::default(),
         });
@@ -99,6 +102,8 @@ impl Uploads {
         };
         let uploads = schedule::run(&uploader, &scheduler, &self.tiers);
         let rewrites: futures_util::future::BoxFuture<'_, ()> = Box::pin(rewriter.run());
-        futures_util::future::join3(uploads, rewrites, heads.delete_all(self.deletions)).await;
+        let floors = floors::run(&uploader, &heads, &self.tiers.buffer);
+        let deletions = heads.delete_all(self.deletions);
+        futures_util::future::join4(uploads, rewrites, floors, deletions).await;
     }
 }

@@ -104,6 +104,7 @@ impl<E: Env> Partition<E> {
             partition: self.id,
             fence: self.replica.fence(),
             records: ReadPlan::memory(chunks, answer.rest),
+            unresolved: None,
             aborted: (isolation == Isolation::LastStable)
                 .then(|| AbortedPlan::among(&read.footer.aborted, from, read.end)),
         }));
@@ -151,7 +152,8 @@ impl<E: Env> Partition<E> {
             // The search could find a deleted record.
             return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
         }
-        let offsets = self.log_start()..self.replica.log_start();
+        let merged_end = self.head().map_or(Offset(0), |it| it.merged_end());
+        let offsets = self.log_start()..self.replica.log_start().max(merged_end);
         let (Some(head), Some(tiers), false) =
             (self.head(), &work.config.tiers, offsets.is_empty())
         else {

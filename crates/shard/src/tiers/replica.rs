@@ -39,6 +39,8 @@ pub struct Backlog {
     pub(crate) bytes: u64,
     /// The same up to `stable_end`.
     pub(crate) stable_bytes: u64,
+    /// Both lack the records of pointers from before the start of this process.
+    pub(crate) has_uncounted_pointers: bool,
 }
 
 impl Backlog {
@@ -86,7 +88,8 @@ impl<E: Env> Partition<E> {
             .max(self.next_start.unwrap_or_default());
         let from = head.next_upload(local_start).unwrap_or(local_start);
         let stable_end = self.replica.end_for(upload_isolation().into());
-        let bytes = log.bytes_from(from);
+        let bytes_from = |offset| log.bytes_from(offset) + self.pointed.bytes_from(offset);
+        let bytes = bytes_from(from);
         Some(Backlog {
             partition: self.id,
             leader_epoch: self.replica.leader_epoch(),
@@ -96,7 +99,8 @@ impl<E: Env> Partition<E> {
             stable_end,
             log_end: self.replica.log_end(),
             bytes,
-            stable_bytes: bytes.saturating_sub(log.bytes_from(stable_end.position())),
+            stable_bytes: bytes.saturating_sub(bytes_from(stable_end.position())),
+            has_uncounted_pointers: self.has_uncounted_pointers(from),
         })
     }
 
@@ -112,7 +116,8 @@ impl<E: Env> Partition<E> {
         }
     }
 
-    /// Moves the start of a leader's log past the deleted and the compacted records. Returns whether it is still before that.
+    /// Moves the start of a leader's log past the deleted, the compacted and the merged records.
+    /// Returns whether it still has deleted or compacted ones.
     pub fn follow_head_start(&mut self, work: &mut Work<E>) -> bool {
         let Some(start) = self
             .head()
@@ -126,7 +131,7 @@ impl<E: Env> Partition<E> {
             self.move_start_in_turn(work, to);
             work.dirty.push(self.id);
         }
-        self.replica.log_start() < start
+        (self.head()).is_some_and(|it| self.replica.log_start() < it.start.max(it.compacted))
     }
 
     /// DeleteRecords moves the start of the head, which needs no upload. The logs follow.

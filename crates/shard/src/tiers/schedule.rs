@@ -179,7 +179,7 @@ fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
     schedule.lock().expect("no holder of this lock panics")
 }
 
-pub(super) async fn survey<E: Env>(uploader: &Uploader<'_, E>) -> Vec<Backlog> {
+pub(crate) async fn survey<E: Env>(uploader: &Uploader<'_, E>) -> Vec<Backlog> {
     let mut all = Vec::new();
     for queue in &uploader.shards.queues {
         let (reply, backlogs) = oneshot::channel();
@@ -297,6 +297,11 @@ impl Progress {
         let ms = config.chunk_ms.min(backlog.config.segment_ms).min(local_ms);
         let compaction = settings(&backlog.config);
         let ms = compaction.map_or(ms, |it| ms.min(it.lag_ms_max));
+        // The size of these records is not known, so they may be many.
+        if backlog.has_uncounted_pointers {
+            self.due_since.get_or_insert(now);
+            return Some(Job::Upload(bytes, true));
+        }
         let is_overdue = now >= since.after_ms(ms);
         (is_overdue || backlog.stable_bytes >= bytes).then(|| {
             self.due_since.get_or_insert(now);

@@ -46,7 +46,7 @@ const RETRY_MS: i64 = 1_000;
 /// How long a change that the controller has accepted may take to reach this node.
 const PUBLICATION_MS: i64 = 10_000;
 
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The leader or the head has changed, or the log cannot be read now. Others report the cause.
     Passing,
     /// Somebody must act.
@@ -61,7 +61,7 @@ impl From<TierError> for Failure {
     }
 }
 
-pub(super) struct Uploader<'a, E: Env> {
+pub(crate) struct Uploader<'a, E: Env> {
     pub env: &'a E,
     pub shards: &'a Shards<E::Disk>,
     reader: &'a Reader<E>,
@@ -324,7 +324,10 @@ impl<'a, E: Env> Uploader<'a, E> {
                 return Ok(None);
             }
             // The size of the backlog is an estimate.
-            let bytes = chunk_bytes.min(2 * bytes_left + READ_BYTES as u64) as usize;
+            let bytes = match backlog.has_uncounted_pointers {
+                true => chunk_bytes,
+                false => chunk_bytes.min(2 * bytes_left + READ_BYTES as u64),
+            } as usize;
             let (chunk, memory) = self.build(backlog, from, bytes).await?;
             let Extent { end, bytes, .. } = chunk.extent;
             let rest = (count + 1, end.position(), bytes_left.saturating_sub(bytes));

@@ -50,6 +50,9 @@ impl<E: Env> Partition<E> {
         if produce.batch.log_append_time.is_some() && !types::mutant!("WIR-append-time") {
             produce.batch.renew_append_time(work.now().wall.into());
         }
+        if produce.stored.is_some() {
+            self.point_to_bucket(work, &mut produce);
+        }
         let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
         // Damage can hide a producer's last batch, so that its retry would be stored again.
         if self.condition.is_damaged()

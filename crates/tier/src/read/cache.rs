@@ -152,6 +152,20 @@ impl Cache {
         (self.lock().indexes).insert(now, part, Arc::new(manifest), bytes, now);
     }
 
+    /// The same for a block of a shared object, if there is room. Readers at the end of a log come for it soon.
+    pub fn remember_block(&self, part: Part, bytes: Bytes) {
+        let Some(block) = Block::decode(bytes) else {
+            return;
+        };
+        let (now, bytes) = ((self.now)(), block.memory() + ENTRY_BYTES);
+        let blocks = &mut self.lock().blocks;
+        if blocks.reserve(now, bytes) {
+            blocks.release(bytes);
+            let until = now.after_ms(BEGUN_MS);
+            blocks.insert(now, part, (Arc::new(block), 0), bytes, until);
+        }
+    }
+
     /// Repeats `lookup` until it has a result. While the store fails, that takes for ever.
     ///
     /// # Errors

@@ -285,8 +285,8 @@ impl Actor<'_> {
                     .config("segment.ms", segment_ms)
                     .config("delete.retention.ms", ms.to_string());
             }
-            if client.scenario.bucket.is_some() {
-                topic = topic.config(crate::scenario::TIERED, "true");
+            if let Some(bucket) = client.scenario.bucket {
+                topic = topic.config(bucket.topic_key(), "true");
             }
             if name == PURGED {
                 topic = topic.config("segment.ms", "50");

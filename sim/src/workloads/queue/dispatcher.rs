@@ -278,8 +278,8 @@ async fn prepare(actor: &mut Actor<'_>) -> Result<()> {
             .config("min.cleanable.dirty.ratio", "0.0")
             .config("segment.ms", "200");
     }
-    if actor.client.scenario.bucket.is_some() {
-        topic = topic.config(crate::scenario::TIERED, "true");
+    if let Some(bucket) = actor.client.scenario.bucket {
+        topic = topic.config(bucket.topic_key(), "true");
     }
     create(actor, topic).await
 }

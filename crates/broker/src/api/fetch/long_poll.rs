@@ -393,6 +393,9 @@ impl<E: Env> Poll<E> {
         }
         // Partitions that nobody knows come last, as in Kafka.
         answers.sort_by_key(|answer| (nowhere.contains(&answer.index), answer.index));
+        if self.context.shards.tiers.is_some() && answers.iter().any(FetchAnswer::is_unresolved) {
+            Box::pin((self.context.reader).resolve_fetch(&mut answers, self.bytes_max)).await;
+        }
         answers
     }
 }

@@ -1,0 +1,21 @@
+//! Diskless partitions (docs/internals/diskless.md). They are tiered, and their logs have pointers.
+//!
+//! A log can mix pointers and batches. So nothing depends on which way a batch takes, as long as the batches
+//! of a partition stay in order.
+//!
+//! | Module | Runs in | Contents |
+//! |---|---|---|
+//! | `buffer` | the handlers | takes batches, within a limit |
+//! | `upload` | its own task | uploads them as shared objects, and passes them to their shards |
+//! | `replica` | the shard | appends pointers, and knows the size of their records |
+//! | `reads` | the readers | replaces pointers by their batches |
+//! | `floors` | the task of `tiers` | raises floors, so that sweeps can delete shared objects |
+
+pub(crate) mod buffer;
+pub(crate) mod upload;
+
+pub(crate) mod replica;
+
+pub(crate) mod reads;
+
+pub(crate) mod floors;

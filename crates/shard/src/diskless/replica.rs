@@ -1,0 +1,181 @@
+//! What pointers mean for a replica.
+
+use env::Env;
+use partition::{Cut, Input};
+use records::BatchHeader;
+use records::pointer::{POINTER_SIZE, Pointer};
+use types::{LeaderEpoch, NextOffset, Offset, mutant, sometimes};
+
+use crate::Produce;
+use crate::partition::Partition;
+use crate::task::work::Work;
+
+/// Beyond this number, neighbouring runs are joined.
+const RUNS_MAX: usize = 128;
+
+/// The pointers that this process has appended to a log, and that are not merged yet. It outlives a
+/// truncation of the log.
+#[derive(Debug, Default)]
+pub(crate) struct Pointed {
+    runs: Vec<Run>,
+    /// An earlier process has appended the batches before it.
+    unknown_end: NextOffset,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    from: Offset,
+    end: NextOffset,
+    /// By how much the batches are larger than their pointers.
+    bytes: u64,
+}
+
+impl Pointed {
+    /// `earlier` is `None` if this process opens the log for the first time.
+    pub fn opened(earlier: Option<Pointed>, log_end: NextOffset) -> Pointed {
+        let Some(mut pointed) = earlier else {
+            return Pointed {
+                runs: Vec::new(),
+                unknown_end: log_end,
+            };
+        };
+        pointed.unknown_end = pointed.unknown_end.min(log_end);
+        pointed.runs.retain(|it| it.from.is_before(log_end));
+        if let Some(last) = pointed.runs.last_mut() {
+            last.bytes -= last.bytes_from(log_end.position());
+            last.end = last.end.min(log_end);
+        }
+        pointed
+    }
+
+    fn add(&mut self, run: Run, merged_end: Offset) {
+        if self.runs.len() == RUNS_MAX {
+            self.runs.retain(|it| merged_end.is_before(it.end));
+        }
+        if self.runs.len() == RUNS_MAX {
+            let joined = self.runs.chunks_exact(2).map(|pair| Run {
+                from: pair[0].from,
+                end: pair[1].end,
+                bytes: pair[0].bytes + pair[1].bytes,
+            });
+            self.runs = joined.collect();
+        }
+        self.runs.push(run);
+    }
+
+    /// About how much larger the records from `from` on are than their log.
+    pub fn bytes_from(&self, from: Offset) -> u64 {
+        self.runs.iter().map(|it| it.bytes_from(from)).sum()
+    }
+}
+
+impl Run {
+    fn bytes_from(&self, from: Offset) -> u64 {
+        let records = (self.end.0 - from.max(self.from).0).max(0);
+        (i128::from(self.bytes) * i128::from(records) / i128::from(self.end.0 - self.from.0)) as u64
+    }
+}
+
+impl<E: Env> Partition<E> {
+    /// Replaces an uploaded batch by its pointer. It stays a batch if its object is too old for the floor, or
+    /// if the topic is no longer diskless.
+    pub fn point_to_bucket(&self, work: &Work<E>, produce: &mut Produce) {
+        let (Some(location), Some(tiers)) = (produce.stored.take(), &work.config.tiers) else {
+            return;
+        };
+        let promised = tiers.buffer.promised();
+        if !(self.head()).is_some_and(|it| it.takes_pointer(location.stamp, promised)) {
+            sometimes!(Uncommon: "an uploaded batch goes to the disks after all");
+            return;
+        }
+        let (batch, mut location) = (&mut produce.batch, *location);
+        if mutant!("DLS-pointer-to-first-batch") {
+            location.position = 0;
+        }
+        let header = batch.header;
+        batch.bytes = Pointer { header, location }.encode();
+        batch.header = BatchHeader::parse(&batch.bytes).expect("it was built just now");
+        // A disk that hangs must not fill the buffer.
+        produce.credit = None;
+    }
+
+    /// The log has taken a pointer, of a producer or of the leader.
+    pub fn note_pointer(
+        &mut self,
+        work: &Work<E>,
+        (base_offset, leader_epoch): (Offset, LeaderEpoch),
+        batch: &[u8],
+    ) {
+        let end = self.driver.log.log_end_offset();
+        let pointer = Pointer::decode(batch);
+        let size = pointer.map_or(0, |it| it.header.total_size());
+        let run = Run {
+            from: base_offset,
+            end,
+            bytes: size.saturating_sub(POINTER_SIZE) as u64,
+        };
+        let merged_end = self.head().map_or(Offset(0), |it| it.merged_end());
+        self.pointed.add(run, merged_end);
+        if let (true, Some(observer), Some(mut pointer)) = (E::SIM, &work.config.observer, pointer)
+        {
+            (pointer.header.base_offset, pointer.header.leader_epoch) = (base_offset, leader_epoch);
+            observer.pointer_appended(&self.replica, &pointer);
+        }
+    }
+
+    /// Whether a read from `from` on can meet a pointer. A follower can copy one before its metadata say that
+    /// the topic is diskless.
+    pub fn may_have_pointers(&self, from: Offset) -> bool {
+        let has_copied = (self.pointed.runs.last()).is_some_and(|it| from.is_before(it.end));
+        let has_floor = self.head().is_some_and(|it| it.open_floor().is_some());
+        match mutant!("DLS-serves-pointers") {
+            true => self.config.is_diskless(),
+            false => has_floor || has_copied,
+        }
+    }
+
+    /// Whether the log can have pointers from `from` on whose records [`Pointed`] does not count.
+    pub fn has_uncounted_pointers(&self, from: Offset) -> bool {
+        from.is_before(self.pointed.unknown_end) && self.may_have_pointers(from)
+    }
+
+    /// Cuts off the batches that an elected replica has from before the last rise of the floor, and that the
+    /// bucket lacks. They were never committed, and their objects may be gone. Returns whether it does.
+    pub fn cuts_outdated_tail(&mut self, work: &mut Work<E>) -> bool {
+        let Some(head) = self.head().filter(|it| it.floor.is_some()) else {
+            return false;
+        };
+        let from = head.settled_end().max(self.replica.log_start());
+        // Damage can hide the start of an epoch.
+        let is_outdated = from.is_before(self.replica.log_end())
+            && !self.replica.is_offline()
+            && self.driver.log.faulty().is_empty()
+            && (self.replica.epochs().epoch_at(from)).is_some_and(|it| head.outdates(it));
+        if is_outdated {
+            sometimes!(Rare: "a new leader cuts off a tail below the floor");
+            self.step(work, Input::Stop, None);
+            let to = from.end_before();
+            self.cut = Some(Cut::Truncate { to });
+        }
+        is_outdated
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_runs_count_the_records_of_many_pointers() {
+        let mut pointed = Pointed::opened(None, NextOffset(0));
+        for batch in 0..10_000 {
+            let (from, end) = (Offset(10 * batch), NextOffset(10 * batch + 10));
+            let bytes = 1_000;
+            pointed.add(Run { from, end, bytes }, Offset(0));
+        }
+        assert!(pointed.runs.len() <= RUNS_MAX);
+        assert_eq!(pointed.bytes_from(Offset(40_000)), 6_000_000);
+        let cut = Pointed::opened(Some(pointed), NextOffset(50_000));
+        assert_eq!(cut.bytes_from(Offset(40_000)), 1_000_000);
+    }
+}

@@ -1,0 +1,243 @@
+//! Uploads the buffer as shared objects, and passes their batches to the shards.
+//!
+//! Uploads overlap, but their batches leave in the order of arrival. If an upload fails, all batches that
+//! have arrived by then fail with it, so none overtakes an earlier one. The bucket then counts as down until
+//! it has taken an empty object.
+
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use env::entropy::ChaCha8Rng;
+use env::{Clock, Either, Entropy, Env, Spawner, race, watch};
+use flow::wait::{pause, rare_pause, until, within};
+use futures_util::future::{BoxFuture, join};
+use futures_util::{StreamExt, stream};
+use metadata::DisklessConfig;
+use metadata::bucket::ObjectId;
+use rand_core::Rng;
+use tier::Part;
+use tier::key::ObjectKey;
+use tier::shared::{SharedObject, range_in_block};
+use tokio::sync::Notify;
+use types::{Mono, mutant, sometimes};
+
+use crate::{ByShard, Produce, Shards, Tiers};
+
+const LOGGER: &str = "ottla_broker::objects";
+
+const UPLOADS_MAX: usize = 64;
+/// The time between two uploads of an empty object, and how many of them can wait for the store.
+const PROBE_MS: i64 = 500;
+const PROBES_MAX: usize = 32;
+
+struct Uploader<'a, E: Env> {
+    env: &'a E,
+    shards: &'a Shards<E::Disk>,
+    tiers: &'a Tiers,
+    random: Mutex<ChaCha8Rng>,
+    /// The objects up to this number have failed.
+    failed: (watch::Sender<u64>, watch::Receiver<u64>),
+    is_down: Notify,
+}
+
+/// The batches of one object, sorted by partition.
+struct Upload {
+    number: u64,
+    batches: Vec<Produce>,
+    /// The reason is `None` if an earlier upload has failed.
+    result: Result<SharedObject, Option<String>>,
+}
+
+/// Runs until the task is aborted.
+pub async fn upload_buffer<E: Env>(env: &E, shards: &Shards<E::Disk>, tiers: &Tiers) {
+    let uploader = &Uploader {
+        env,
+        shards,
+        tiers,
+        random: Mutex::new(env.entropy().stream("shared objects", 0)),
+        failed: watch::channel(0),
+        is_down: Notify::new(),
+    };
+    let objects = stream::unfold(Mono(0), move |due| async move {
+        uploader.await_next(due).await;
+        let next = env.clock().mono().after_ms(uploader.config().interval_ms);
+        let upload: BoxFuture<'_, Upload> = Box::pin(uploader.upload(tiers.buffer.take()));
+        Some((upload, next))
+    });
+    let uploads = match mutant!("DLS-passes-out-of-order") {
+        true => objects.buffer_unordered(UPLOADS_MAX).boxed(),
+        false => objects.buffered(UPLOADS_MAX).boxed(),
+    };
+    let passing: BoxFuture<'_, ()> = Box::pin(uploads.for_each(|it| uploader.pass(it)));
+    join(passing, uploader.probe_while_down()).await;
+}
+
+impl<E: Env> Uploader<'_, E> {
+    fn config(&self) -> DisklessConfig {
+        let image = self.shards.replication.image();
+        image.broker_config().objects.diskless
+    }
+
+    /// Returns when the next object is full, or has a batch and is `due`.
+    async fn await_next(&self, due: Mono) {
+        let buffer = &self.tiers.buffer;
+        loop {
+            let is_full = buffer.next_is_full(&self.config());
+            if is_full.is_some_and(|it| it || self.env.clock().mono() >= due) {
+                return;
+            }
+            let due = until(self.env, is_full.map(|_| due));
+            race(buffer.has_grown.notified(), due).await;
+        }
+    }
+
+    async fn upload(&self, (number, mut batches): (u64, Vec<Produce>)) -> Upload {
+        let id = self.new_id();
+        let build = move || {
+            let object = build(id, &mut batches);
+            (object, batches)
+        };
+        let (object, batches) = self.env.spawner().offload("shared object", build).await;
+        let mut failed = self.failed.1.clone();
+        let put = async {
+            rare_pause(self.env, "shared object is late", 200).await;
+            self.put(id, object.bytes.clone()).await
+        };
+        let result = match race(failed.wait_for(|it| *it >= number), put).await {
+            Either::First(_) => Err(None),
+            Either::Second(Err(_)) if mutant!("DLS-pointer-without-object") => Ok(()),
+            Either::Second(result) => result.map_err(Some),
+        };
+        Upload {
+            number,
+            batches,
+            result: result.map(|()| object),
+        }
+    }
+
+    async fn put(&self, id: ObjectId, bytes: Bytes) -> Result<(), String> {
+        let (key, timeout_ms) = (ObjectKey::shared(id), self.config().timeout_ms);
+        match within(
+            self.env,
+            timeout_ms,
+            self.tiers.cache.bucket.put(&key, bytes),
+        )
+        .await
+        {
+            Some(result) => result.map_err(|error| error.to_string()),
+            None => Err(format!(
+                "an upload has taken over {timeout_ms} ms (ottla.diskless.upload.timeout.ms)"
+            )),
+        }
+    }
+
+    async fn pass(&self, upload: Upload) {
+        let (buffer, mut batches) = (&self.tiers.buffer, upload.batches);
+        let has_failed = *self.failed.1.borrow() >= upload.number;
+        match upload.result {
+            Ok(object) if !has_failed => self.stored(&object, &mut batches),
+            result => {
+                if let Err(Some(why)) = result
+                    && !has_failed
+                {
+                    self.went_down(why);
+                }
+                let config = self.config();
+                let rest = batches.into_iter();
+                batches = Vec::from_iter(rest.filter_map(|it| buffer.without_bucket(it, &config)));
+            }
+        }
+        let mut by_shard = ByShard::default();
+        for batch in batches {
+            by_shard.add(self.shards.shard_of(&batch.partition), batch);
+        }
+        for (shard, batches) in by_shard.0 {
+            self.shards.send_batches(shard, batches).await;
+        }
+        buffer.has_passed(upload.number);
+    }
+
+    /// Tells the batches where they are. Readers at the end of a log find their blocks in the cache.
+    fn stored(&self, object: &SharedObject, batches: &mut [Produce]) {
+        sometimes!(Common: "a shared object is stored");
+        let mut block = Bytes::new();
+        for (produce, location) in batches.iter_mut().zip(&object.locations) {
+            if location.position == 0 {
+                // A slice would keep the whole object in memory.
+                block = Bytes::copy_from_slice(&object.block(location));
+                (self.tiers.cache).remember_block(Part::shared(location), block.clone());
+            }
+            let batch = &mut produce.batch.bytes;
+            *batch = block.slice(range_in_block(location, batch.len()));
+            produce.stored = Some(Box::new(*location));
+        }
+        let status = &mut self.tiers.buffer.lock().status;
+        status.objects += 1;
+        status.object_bytes += object.bytes.len() as u64;
+    }
+
+    fn went_down(&self, why: String) {
+        sometimes!(Uncommon: "the upload of a shared object fails");
+        let outcome = match self.config().falls_back {
+            true => "their records go through the disks",
+            false => "their producers get KAFKA_STORAGE_ERROR",
+        };
+        let buffer = &self.tiers.buffer;
+        if buffer.lock().status.failure.replace(why.clone()).is_none() {
+            tracing::warn!(target: LOGGER, event = "bucket_failed", error = why,
+                "the bucket takes no records of diskless topics, so {outcome}: trying again");
+            self.is_down.notify_one();
+        }
+        self.failed.0.send_replace(buffer.last_number());
+    }
+
+    async fn probe_while_down(&self) {
+        loop {
+            self.is_down.notified().await;
+            let id = self.new_id();
+            let probes = stream::unfold((), move |()| async move {
+                pause(self.env, PROBE_MS.min(self.config().interval_ms * 2)).await;
+                let probe: BoxFuture<'_, _> = Box::pin(self.put(id, Bytes::new()));
+                Some((probe, ()))
+            });
+            let mut results = probes.buffer_unordered(PROBES_MAX).boxed();
+            while let Some(Err(why)) = results.next().await {
+                self.tiers.buffer.lock().status.failure = Some(why);
+            }
+            if !mutant!("DLS-stays-down") {
+                self.tiers.buffer.lock().status.failure = None;
+            }
+            tracing::info!(target: LOGGER, "the bucket takes records of diskless topics again");
+        }
+    }
+
+    fn new_id(&self) -> ObjectId {
+        let image = self.shards.replication.image();
+        let spaces = (image.spaces()).expect("a cluster with a diskless topic has a space");
+        let mut random = self.random.lock().expect("no holder of this lock panics");
+        ObjectId {
+            space: spaces.own,
+            stamp: spaces.last_version,
+            nonce: random.next_u64(),
+        }
+    }
+}
+
+/// Moves the batches into an object. That frees their requests, whose memory all topics share.
+fn build(id: ObjectId, batches: &mut [Produce]) -> SharedObject {
+    // The sort is stable.
+    batches.sort_by_key(|it| it.partition);
+    let sorted = Vec::from_iter(batches.iter().map(|it| (it.partition, &it.batch)));
+    let object = SharedObject::new(id, &sorted);
+    for (produce, location) in batches.iter_mut().zip(&object.locations) {
+        let batch = &mut produce.batch.bytes;
+        *batch = (object.block(location)).slice(range_in_block(location, batch.len()));
+        if let Some(writer) = &mut produce.writer {
+            writer.transactional_id = writer.transactional_id.detached();
+        }
+        if let Some(held) = &mut produce.held {
+            held.release_records();
+        }
+    }
+    object
+}
