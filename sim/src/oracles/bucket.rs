@@ -174,6 +174,13 @@ impl Inner {
         head.map_or(local, |it| it.log_start(local)).0
     }
 
+    /// Whether a fetch at `offset` can be empty, because it waits for a download.
+    pub(crate) fn may_await_bucket(&self, at: TopicPartition, offset: i64) -> bool {
+        let local = self.registers.get(&at).map_or(0, |it| it.log_start());
+        let head = self.catalog.image.head(at);
+        head.is_some_and(|it| it.floor.is_some() || offset < local.max(it.compacted.0))
+    }
+
     /// Takes an object that a head names out of the bucket. Returns its key.
     pub(crate) fn lose_object(&mut self, number: usize) -> Option<String> {
         let tiers = self.tiers.as_mut()?;

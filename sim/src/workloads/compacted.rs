@@ -36,7 +36,10 @@ pub(super) async fn read_batches(client: &Client, name: &str) -> client::Result<
         if answer.error_code != 0 {
             return Err(Error::server(ErrorCode(answer.error_code)));
         }
-        empty_answers += 1;
+        match client.history.lock().may_await_bucket(at, position) {
+            true => empty_answers = 1,
+            false => empty_answers += 1,
+        }
         let bytes = answer.records.unwrap_or_default().into_bytes();
         for batch in Batches::new(bytes).map_while(Result::ok) {
             (position, empty_answers) = (batch.header().next_offset().0, 0);

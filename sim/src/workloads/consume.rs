@@ -436,6 +436,7 @@ fn take(
             let at = partition_of(topic.id, *index);
             let (from, asked) = (asked[index], read.asked[index]);
             (client.history).left_out(at, from, asked, *high_watermark, took_ms);
+            moved |= from < *high_watermark && client.history.lock().may_await_bucket(at, from);
         }
     }
     judge_progress(client, topic, &answer, &asked, read);
@@ -514,7 +515,8 @@ fn judge_progress(
     for it in partitions().take_while(is_empty).filter(|_| is_calm) {
         let (index, end) = (it.partition_index, it.last_stable_offset);
         let from = asked.get(&index).copied().unwrap_or(end);
-        inner.judge.check("W5", end <= from, || {
+        let awaits = inner.may_await_bucket(partition_of(topic.id, index), from);
+        inner.judge.check("W5", end <= from || awaits, || {
             let _about = about::record((topic.name.as_str(), index), from);
             format!("a fetch of {}-{index} gets no batch at offset {from}, although it can read up to {end}", topic.name)
         });

@@ -156,11 +156,13 @@ proptest! {
             Key::Object(it) => it.to_string(),
             Key::Snapshot(it) => it.to_string(),
             Key::Offsets(it) => it.to_string(),
+            Key::Shared(id) => ObjectKey::shared(id).to_string(),
         };
         for key in [
             object(Kind::Chunk),
             object(Kind::Manifest),
             object(Kind::Page),
+            Key::Shared(id),
             Key::Snapshot(SnapshotKey { space, end: NextOffset(number), written_at: Wall(number), nonce }),
             Key::Offsets(OffsetsKey { space, valid_from: Wall(number), node: BrokerId(1), nonce }),
         ] {
