@@ -60,6 +60,7 @@ pub fn judge_log<'a>(
         let is_open = !producer.open.is_empty();
         if !header.attributes.is_control() {
             judge.check("T2", !is_open || epoch == before, || {
+                let _about = about::record(name, producer.open[0].header().base_offset.0);
                 detail("continues an older transaction")
             });
             producer.open.push(batch);

@@ -76,14 +76,14 @@ pub(crate) fn note_file(world: &World, tapped: &Tapped) {
     }
     match tapped {
         Tapped::Renamed(_, path) => {
-            tracing::debug!(target: STORAGE, path = %path.display(), "puts a new file in place");
+            tracing::debug!(target: STORAGE, path = %path.display(), "renames a file to");
         }
         Tapped::Removed(_, path) => {
-            tracing::debug!(target: STORAGE, path = %path.display(), "deletes a file");
+            tracing::debug!(target: STORAGE, path = %path.display(), "deletes");
         }
         Tapped::Syncing(node, file) => {
             if let Some(path) = world.path_of(*node, *file) {
-                tracing::debug!(target: STORAGE, %path, "syncs a file");
+                tracing::debug!(target: STORAGE, %path, "syncs");
             }
         }
         _ => {}

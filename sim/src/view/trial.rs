@@ -29,6 +29,9 @@ const BUGS: &str =
 /// A request arrives before the poll that decides, and an answer or a log line follows it.
 const WINDOW_NS: std::ops::RangeInclusive<i64> = -2_000_000..=20_000_000;
 
+/// A change of the code shifts the schedule, so a scenario that was kept gets so many.
+const SCHEDULES: usize = 10;
+
 /// The options of `screens`.
 #[derive(Debug, Args)]
 pub(crate) struct Screens {
@@ -64,7 +67,14 @@ pub(crate) fn run(args: &Screens) -> Result<String, SimError> {
             .failures
             .join(format!("{}.toml", bug.replace('/', "-")));
         let kept = file.exists().then(|| read_scenario(&file)).transpose()?;
-        let kept = kept.filter(|it| failure(bug, it).is_some());
+        let schedules = std::iter::successors(kept, |it| {
+            let mut next = it.clone();
+            next.next_schedule();
+            Some(next)
+        });
+        let kept = schedules
+            .take(SCHEDULES)
+            .find(|it| failure(bug, it).is_some());
         let Some(scenario) = kept.or_else(|| find(bug, args)) else {
             let _ = writeln!(text, "{bug}: none of {} seeds finds it\n", args.seeds);
             continue;

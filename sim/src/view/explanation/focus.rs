@@ -30,9 +30,9 @@ pub(super) struct Focus {
     weights: BTreeMap<Tag, f64>,
     /// The subjects, the innermost first.
     subjects: Vec<Tag>,
-    /// The subject that is a record: the name of its partition, and its offset.
-    record: Option<(String, i64)>,
-    /// The end of the run, and when the record was appended.
+    /// The subjects that are records: the name of a partition, and an offset.
+    records: Vec<(String, i64)>,
+    /// The end of the run, and when the records were appended.
     moments_ns: Vec<u64>,
     /// The subjects in words.
     names: Vec<String>,
@@ -58,6 +58,7 @@ impl Focus {
                 focus.follow_machine(recording, machine, steps);
             }
         }
+        focus.follow_loss(recording, steps);
         focus.follow_producers(steps);
         focus.follow_storage(recording, steps);
         focus
@@ -76,7 +77,7 @@ impl Focus {
             Subject::Node(id) => return Some(machine_of(recording, *id)),
             Subject::Client(name) => return recording.machines.iter().position(|it| it == name),
             Subject::Record(log, offset) => {
-                self.record.get_or_insert((name(log), *offset));
+                self.records.push((name(log), *offset));
                 Tag::Partition(name(log))
             }
             Subject::Partition(log) => Tag::Partition(name(log)),
@@ -95,7 +96,7 @@ impl Focus {
         if self.subjects.contains(&tag) {
             return;
         }
-        self.names.push(match (&tag, &self.record) {
+        self.names.push(match (&tag, self.records.last()) {
             (Tag::Partition(name), Some((of, offset))) if name == of => {
                 format!("offset {offset} of {name}")
             }
@@ -107,9 +108,9 @@ impl Focus {
             (Tag::Producer(id), _) => format!("producer {id}"),
             (Tag::Object(key), _) => format!("object {key}"),
             (Tag::User(name), _) => format!("user {name}"),
-            (Tag::Machine(_) | Tag::Sender(_), _) => return,
+            (Tag::ProducerIds | Tag::Machine(_) | Tag::Sender(_), _) => return,
         });
-        let is_first = self.subjects.is_empty() && self.record.is_none();
+        let is_first = self.subjects.is_empty() && self.records.is_empty();
         self.raise(tag.clone(), if is_first { SUBJECT } else { RELATED });
         self.subjects.push(tag);
     }
@@ -147,6 +148,22 @@ impl Focus {
         }
     }
 
+    /// If a partition loses records in the step that breaks the invariant, the first is a subject.
+    fn follow_loss(&mut self, recording: &Recording, steps: &[Step]) {
+        let last = steps
+            .iter()
+            .rev()
+            .take_while(|it| it.at_ns == recording.end_ns);
+        for step in last.filter(|it| !it.removed.is_empty()) {
+            if let Some((partition, _)) = step.tags.records.last()
+                && self.records.is_empty()
+                && self.subjects.contains(&Tag::Partition(partition.clone()))
+            {
+                self.records.push((partition.clone(), step.removed.start));
+            }
+        }
+    }
+
     /// A record leads to its producer. A producer id and its transactional id lead to each other.
     fn follow_producers(&mut self, steps: &[Step]) {
         let is_producer = |tag: &&Tag| matches!(tag, Tag::Producer(_) | Tag::Transaction(_));
@@ -168,6 +185,9 @@ impl Focus {
                 self.raise(a.clone(), RELATED);
                 self.raise(b.clone(), RELATED);
             }
+        }
+        if self.weights.keys().any(|it| matches!(it, Tag::Producer(_))) {
+            self.raise(Tag::ProducerIds, RELATED);
         }
     }
 
@@ -196,7 +216,7 @@ impl Focus {
     }
 
     fn is_record(&self, (partition, offsets): &(String, std::ops::Range<i64>)) -> bool {
-        (self.record.as_ref()).is_some_and(|it| it.0 == *partition && offsets.contains(&it.1))
+        (self.records.iter()).any(|it| it.0 == *partition && offsets.contains(&it.1))
     }
 
     /// Each sort of tag counts once, so that a list of all partitions is no closer than the right one.
@@ -234,7 +254,7 @@ impl Focus {
         }
         let distances = self.moments_ns.iter().map(|it| it.abs_diff(step.at_ns));
         let distance_ms = distances.min().unwrap_or(0) as f64 / 1e6;
-        (value / (1.0 + 0.25 * distance_ms.ln_1p()), kind)
+        (value / (1.0 + 0.3 * (distance_ms / 10.0).ln_1p()), kind)
     }
 
     /// The partition that holds the subject, and the offset there. `chosen` has the best step first.
@@ -242,7 +262,7 @@ impl Focus {
         &self,
         mut chosen: impl Iterator<Item = &'a Step>,
     ) -> Option<(String, Option<i64>)> {
-        if let Some((partition, offset)) = &self.record {
+        if let Some((partition, offset)) = self.records.first() {
             return Some((partition.clone(), Some(*offset)));
         }
         self.subjects.iter().find_map(|subject| match subject {

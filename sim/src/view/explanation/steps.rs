@@ -59,6 +59,7 @@ pub(super) fn of(recording: &Recording, contents: &Contents) -> Vec<Step> {
         contents,
         steps: Vec::new(),
         answered: requests.collect(),
+        nodes: recording.replicas().all.keys().map(|it| it.1).collect(),
         appended: BTreeSet::new(),
         in_transaction: BTreeMap::new(),
         partition_epochs: BTreeMap::new(),
@@ -108,6 +109,8 @@ struct Reader<'a> {
     steps: Vec<Step>,
     /// The entries of the requests that have a response.
     answered: BTreeSet<usize>,
+    /// The machines with replicas.
+    nodes: BTreeSet<usize>,
     /// The partition, offset, epoch and checksum of each batch. A second append is a copy.
     appended: BTreeSet<(TopicPartition, i64, i32, u32)>,
     /// What a producer has written to a partition since its last marker.
@@ -134,12 +137,16 @@ impl Reader<'_> {
         }
         let asked = &self.recording.entries[message.request.unwrap_or(step.entry)];
         step.tags.names.extend(asked.machine.map(Tag::Sender));
+        let is_node = asked.machine.is_some_and(|it| self.nodes.contains(&it));
         let is_lost = response.is_none_or(|it| it.arrived_ns.is_none());
         step.family = Family::Exchange;
         step.kind = format!("{} {states:?} {is_lost} {has_news}", message.api.name());
         step.weight = match message.api {
             ApiKey::METADATA | ApiKey::FIND_COORDINATOR => IDLE / 2.0,
-            _ if has_errors => CHANGE,
+            _ if has_errors && !ROUTINE.contains(&message.api) => TURN,
+            _ if has_errors => USUAL,
+            // The append of a follower says the same.
+            ApiKey::FETCH if has_news && states.is_empty() && is_node => IDLE,
             _ if has_news && states.is_empty() => TRAFFIC,
             ApiKey::SHARE_FETCH | ApiKey::LIST_OFFSETS if states.is_empty() => TRAFFIC,
             api if ROUTINE.contains(&api) && states.is_empty() => IDLE,
@@ -231,18 +238,30 @@ impl Reader<'_> {
         for record in internal_records(self.recording, at, batch) {
             let fields = &record.fields;
             step.tags.read(self.recording, fields, &Scope::default());
-            let broker = ["broker_id", "id"]
-                .iter()
-                .find_map(|it| fields.get(it)?.number());
-            let broker = broker
-                .filter(|_| at == METADATA)
-                .map(|it| BrokerId(it as i32));
-            (step.tags.names).extend(broker.map(|it| Tag::Machine(machine_of(self.recording, it))));
+            let number = |name| fields.get(name).and_then(Value::number);
+            step.tags
+                .names
+                .extend(match number("broker_id").or(number("id")) {
+                    _ if record.name == "ProducerIds" => Some(Tag::ProducerIds),
+                    broker => broker
+                        .filter(|_| at == METADATA)
+                        .map(|id| Tag::Machine(machine_of(self.recording, BrokerId(id as i32)))),
+                });
             states_in(fields, &mut states);
             step.weight = step
                 .weight
                 .max(if record.is_tombstone { LOSS } else { CHANGE });
             types.insert((record.name, record.is_tombstone));
+        }
+        if at == METADATA
+            && step
+                .tags
+                .names
+                .iter()
+                .all(|it| matches!(it, Tag::Machine(_)))
+        {
+            // Each broker registers at each start.
+            step.weight = TRAFFIC;
         }
         let (header, producer) = (batch.header(), batch.header().producer_id.0);
         let is_control = header.attributes.is_control();

@@ -31,6 +31,8 @@ pub(super) enum Tag {
     Group(String),
     Transaction(String),
     Producer(i64),
+    /// The controller gives out a block of producer ids.
+    ProducerIds,
     Object(String),
     User(String),
     /// The step concerns a whole machine.
@@ -72,6 +74,20 @@ impl Scope {
         }
         scope
     }
+}
+
+/// The fields of a struct. AddPartitionsToTxn has a second set of them for its old versions.
+pub(super) fn used_fields(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let is_old = value
+        .get("v3_and_below_transactional_id")
+        .and_then(Value::text)
+        != Some("");
+    value.fields().iter().filter_map(move |(name, field)| {
+        match name.strip_prefix("v3_and_below_") {
+            Some(name) => is_old.then_some((name, field)),
+            None => Some((name.as_str(), field)),
+        }
+    })
 }
 
 /// `text` is the name or the id of a topic.
@@ -120,7 +136,7 @@ impl Tags {
             self.records
                 .extend(offsets.map(|it| (partition.clone(), it)));
         }
-        for (name, field) in value.fields() {
+        for (name, field) in used_fields(value) {
             for item in field.items() {
                 match item.text() {
                     Some("" | "None" | "-1") => {}
@@ -132,7 +148,7 @@ impl Tags {
     }
 
     fn read_atom(&mut self, recording: &Recording, field: &str, text: &str) {
-        let tag = match field.trim_start_matches("v3_and_below_") {
+        let tag = match field {
             "group" | "group_id" | "groups" | "group_ids" | "groups_names" => {
                 Some(Tag::Group(text.to_owned()))
             }

@@ -10,20 +10,21 @@ use types::{ErrorCode, TopicPartition};
 use super::contents::{Contents, Internal, internal_records};
 use super::focus::Focus;
 use super::steps::{Step, sides};
-use super::tags::{PARTITION_FIELDS, Scope, TOPIC_FIELDS, Tags};
+use super::tags::{PARTITION_FIELDS, Scope, TOPIC_FIELDS, Tags, used_fields};
 use crate::recording::{Message, Recording, Value, What, offsets_in_words, plain};
 
 /// The most bytes of a request, a response or a batch in a line. A log line gets twice as many.
-const PART_BYTES_MAX: usize = 100;
+const PART_BYTES_MAX: usize = 110;
 /// Of a list of structs, so many are shown.
 const ITEMS_MAX: usize = 2;
 
 /// Fields with one of these in their names explain nothing.
 #[rustfmt::skip]
-const NOISE: [&str; 27] = [
+const NOISE: [&str; 33] = [
     "timestamp", "_time_ms", "timeout", "interval", "max_", "min_", "bytes", "host", "port", "rack", "endpoint",
     "end_point", "listener", "cluster_id", "director", "incarnation", "session", "hash", "authorized", "error_message",
-    "client_", "protocol", "features", "batch_size", "acquire_mode", "isolation", "ottla_",
+    "client_", "protocol", "features", "batch_size", "acquire_mode", "isolation", "ottla_", "log_dirs",
+    "current_leader", "snapshot_epoch", "complete_count", "recovery_state", "previous_",
 ];
 
 /// The names of the values of fields that say what a step does. An empty name is not shown.
@@ -61,6 +62,7 @@ pub(super) fn sentence(
                 None => text,
             }
         }
+        What::Replica(_, Seen::Appended { .. }) => text.replacen("appends", "copies", 1),
         What::Replica(..) if !step.removed.is_empty() => {
             let offsets = offsets_in_words(step.removed.start, step.removed.end);
             format!("{text}, and so loses {offsets}")
@@ -205,16 +207,19 @@ impl Writer<'_> {
         let is_nested = |it: &Value| it.items().iter().any(|it| it.text().is_none());
         let is_leaf = !value.fields().iter().any(|it| is_nested(&it.1));
         let number = |name| value.get(name).and_then(Value::number);
-        for (name, field) in value.fields() {
-            let name = name.trim_start_matches("v3_and_below_");
+        for (name, field) in used_fields(value) {
             let is_topic = scope.topic.is_some() && TOPIC_FIELDS.contains(&name);
-            let is_noise = NOISE.iter().any(|it| name.contains(it)) && name != "throttle_time_ms";
-            if is_noise || name == "last_offset" {
-            } else if is_nested(field) {
+            let is_noise = NOISE.iter().any(|it| name.contains(it))
+                && !matches!(name, "throttle_time_ms" | "current_leader_epoch");
+            let is_told = name == "last_offset" && number("first_offset").is_some();
+            let is_opaque = matches!(name, "" | "records") && !is_nested(field);
+            if is_noise || is_told || is_opaque {
+                continue;
+            }
+            if is_nested(field) {
                 for item in self.closest(field.items(), |it| it, &scope) {
                     let inner = self.words(item, &scope);
-                    let is_named =
-                        matches!(name, "diverging_epoch" | "current_leader" | "snapshot_id");
+                    let is_named = matches!(name, "diverging_epoch" | "snapshot_id");
                     match is_named && !inner.is_empty() {
                         true => {
                             words.push(format!("{}: {}", name.replace('_', " "), inner.join(" ")))
@@ -262,13 +267,32 @@ fn atoms(name: &str, field: &Value) -> Option<String> {
     if !states.is_empty() {
         return Some(states.join(" ")).filter(|it| !it.is_empty());
     }
-    let label = name.trim_end_matches("_id").replace('_', " ");
+    let label = match name {
+        "transactional_id" | "next_producer_id" => name,
+        "current_leader_epoch" => "epoch",
+        "groups_names" => "groups",
+        _ => name.trim_end_matches("_id"),
+    };
+    let label = label.replace('_', " ");
     match (field.brief().replace('"', "").as_str(), field.number()) {
         (_, Some(0)) if name.ends_with("error_code") => None,
         (_, Some(code)) if name.ends_with("error_code") => {
             Some(ErrorCode(code as i16).name().to_owned())
         }
-        (_, Some(0)) if matches!(name, "throttle_time_ms" | "log_start_offset") => None,
+        (_, Some(0))
+            if matches!(
+                name,
+                "throttle_time_ms" | "log_start_offset" | "in_controlled_shutdown" | "fenced"
+            ) =>
+        {
+            None
+        }
+        (_, Some(ms)) if name == "throttle_time_ms" => Some(format!("throttled for {ms} ms")),
+        (_, Some(sign)) if name == "fenced" => {
+            Some(if sign < 0 { "unfenced" } else { "fenced" }.to_owned())
+        }
+        (_, Some(1)) if name == "count" => Some("1 record".to_owned()),
+        (_, Some(count)) if name == "count" => Some(format!("{count} records")),
         (_, Some(-1)) if matches!(name, "committed_offset" | "leader") => {
             Some(format!("no {label}"))
         }
