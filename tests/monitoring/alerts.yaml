@@ -53,3 +53,17 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="SchemaRegistryNotLoaded", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="SchemaChangesFail", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 2}]}
+  - name: a bucket fails, falls behind, and loses an object
+    interval: 1m
+    input_series:
+      - {series: 'ottla_objects_failing{instance="1", operation="put"}', values: 1x30}
+      - {series: 'ottla_objects_failing{instance="1", operation="get"}', values: 1x30}
+      - {series: 'ottla_objects_failing{instance="2", operation="put"}', values: 0x30}
+      - {series: 'ottla_objects_upload_late_seconds{instance="1"}', values: 0+60x30}
+      - {series: 'ottla_objects_upload_late_seconds{instance="2"}', values: 1x30}
+      - {series: 'ottla_objects_stuck_uploads{instance="3"}', values: 1x30}
+      - {series: 'ottla_objects_broken{instance="1"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="BucketFails", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="UploadsFallBehind", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 2}]}
+      - {expr: 'count(ALERTS{alertname="ObjectMissingOrDamaged", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}

@@ -54,11 +54,11 @@ def scrape():
             "node-1.properties",
             "listeners=PLAINTEXT://localhost:9091,SSL://localhost:9092\nssl.keystore.location=node-1.pem",
             "ottla.http.listener=127.0.0.1:9093\noffsets.topic.num.partitions=1\nottla.disk.reserve.bytes=0",
-            "ottla.schemas.listener=127.0.0.1:0",
+            f"ottla.schemas.listener=127.0.0.1:0\nottla.objects.url=file://{site.folder}/bucket",
         )
         site.serve(1)
         site.env["OTTLA_BOOTSTRAP"] = site.ports("localhost:9091")
-        for command in "topic create orders", "produce orders <<< x", "consume orders --group billing -n 1":
+        for command in "topic create orders -c remote.storage.enable=true", "produce orders <<< x", "consume orders --group billing -n 1":
             site.run(f"ottla {command} --timeout 60s")
         text = ""
 

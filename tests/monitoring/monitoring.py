@@ -45,6 +45,7 @@ class Story:
             f"listeners=PLAINTEXT://localhost:909{n}" + MORE_LISTENERS.get(n, ""),
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT,SSL:SSL",
             "controller.quorum.voters=1@localhost:9091,2@localhost:9092,3@localhost:9093",
+            f"ottla.objects.url=file://{self.site.folder}/bucket",
             "sasl.enabled.mechanisms=SCRAM-SHA-512" if n == 1 else "",
             "ssl.keystore.location=expiring.pem" if n == 2 else "",
             "ottla.schemas.listener=127.0.0.1:0" if n == 3 else "",
@@ -98,6 +99,7 @@ class Story:
 
     def clients_work(self):
         self.ottla("topic create orders -p 3 -r 3 -c min.insync.replicas=3")
+        self.ottla("topic create archive -r 3 -c remote.storage.enable=true")
         self.ottla("topic create single -p 3 -r 1")
         self.ottla("topic create risky -r 2 -c min.insync.replicas=1 -c unclean.leader.election.enable=true")
         for partition in range(3):

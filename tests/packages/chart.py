@@ -37,6 +37,8 @@ def chart(site):
         site.env |= pods[1].env(pods[1].container) | {"OTTLA_BOOTSTRAP": pods[1].local("localhost:9092")}
         site.eventually("ottla cluster health --wait 60s")
         read_back(site, {})
+        assert pods[1].container["envFrom"] == [{"secretRef": {"name": "bucket"}}]
+        site.eventually("ottla topic create archive -c remote.storage.enable=true")
         register_a_schema(site, nodes[1])
         deployment(site, objects, pods[1].local)
         update_while_a_node_is_down(site, pods, nodes, running)
@@ -103,6 +105,7 @@ def render(site):
         "values.yaml",
         "image: ottla\nschemas: true\nclusterId: MkU3OEVBNTcwNTJENDM2Qg\nsettings: {log.retention.ms: 604800000}",
         "podMonitor: {enabled: true, labels: {release: prometheus}}\nmetricsFrom: [{namespaceSelector: {}}]",
+        f"objects: {{url: 'file://{site.folder}/bucket', variablesSecret: bucket}}",
         "connect: {replicas: 1, allowHosts: ['*.shop.test']}",
     )
     site.run("mkdir -p json/templates")

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use admin::cluster::findings::Findings;
 use admin::cluster::{health, if_answered, may};
 use admin::{group, topic};
-use broker::findings::{CONNECTIONS, Connections, VERSION};
+use broker::findings::{BUCKET, BucketStatus, CONNECTIONS, Connections, VERSION};
 use client::admin::QuorumReplica;
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
@@ -99,7 +99,7 @@ async fn may_on_cluster(
     may(admin, operation).await.when("describing the cluster")
 }
 
-/// The version and the connections of each running broker, if it answers. Null without the right to ask.
+/// The version, the connections and the bucket of each running broker, if it answers. Null without the right to ask.
 pub(super) async fn nodes(Call { admin, .. }: Call<'_>) -> Answer {
     if !may_on_cluster(admin, Operation::DescribeConfigs).await? {
         return Ok(Value::Null);
@@ -107,12 +107,13 @@ pub(super) async fn nodes(Call { admin, .. }: Call<'_>) -> Answer {
     let running = admin.describe_cluster(false).await;
     let mut nodes = Vec::new();
     for (node, _) in running.when("listing the nodes")?.brokers {
-        let findings = Findings::ask(admin, node.id, &[VERSION, CONNECTIONS]).await;
+        let findings = Findings::ask(admin, node.id, &[VERSION, CONNECTIONS, BUCKET]).await;
         let findings = findings.and_then(Result::ok).unwrap_or_default();
         nodes.push(json!({
             "node": node.id,
             "version": findings.text(VERSION),
             "connections": findings.json::<Vec<Connections>>(CONNECTIONS),
+            "bucket": findings.json::<BucketStatus>(BUCKET),
         }));
     }
     Ok(nodes.into())

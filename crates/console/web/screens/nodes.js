@@ -1,7 +1,7 @@
-// The nodes, their connections, their disks and their settings.
+// The nodes, their connections, their disks, their bucket and their settings.
 
 import { useQuery } from "../api.js";
-import { bytes, capital, number } from "../format.js";
+import { bytes, capital, number, sum } from "../format.js";
 import { Badge, Card, Empty, Figures, Heading, html, Loaded, Meter } from "../parts/basics.js";
 import { Settings } from "../parts/settings.js";
 import { numbers, Table } from "../parts/table.js";
@@ -79,12 +79,38 @@ function Disks({ cluster, node }) {
   <//>`;
 }
 
+/** A cluster without a bucket gets no card. */
+function Bucket({ reports, node }) {
+  const rows = (reports ?? []).filter((it) => it.bucket && (node == null || it.node === node));
+  if (rows.length === 0) return null;
+  const total = (field, operation) => (it) => sum(it.bucket.requests.filter((one) => !operation || one.operation === operation).map((one) => one[field]));
+  const troubles = ({ bucket }) => [
+    ...bucket.requests.map((it) => it.failure).filter(Boolean),
+    ...bucket.broken_objects.map(([key, why]) => `The object ${key} ${why}`),
+    ...bucket.stuck_uploads.map(([, why]) => why),
+  ];
+  const columns = [
+    node == null && { title: "Node", kind: "name", value: (it) => it.node, show: (it) => `Node ${it.node}` },
+    { title: "State", show: (it) => html`<${Badge} tone=${troubles(it).length ? "bad" : "good"}>${troubles(it).length ? "Failing" : "Working"}<//>` },
+    numbers("Requests", total("count")),
+    numbers("Errors", total("errors")),
+    numbers("Uploaded", total("bytes", "put"), bytes),
+    numbers("Downloaded", total("bytes", "get"), bytes),
+    numbers("To upload", (it) => it.bucket.upload_lag_bytes, bytes),
+    rows.some((it) => troubles(it).length) && { title: "Cause", kind: "clipped", show: (it) => html`<span title=${troubles(it).join("\n")}>${troubles(it)[0]}</span>` },
+  ];
+  return html`<${Card} title="Bucket ${rows[0].bucket.url}">
+    <${Table} label="Bucket" columns=${columns.filter(Boolean)} rows=${rows} id=${(it) => it.node} />
+  <//>`;
+}
+
 export function Nodes() {
   const query = useQuery("overview");
   const reports = useReports().data;
   const quorum = query.data?.quorum;
   return html`<${Heading} title="Nodes" below=${quorum ? `Node ${quorum.leader} is the active controller, in epoch ${quorum.epoch}` : "\u00a0"} />
-    <${Loaded} query=${query}>${(cluster) => html`<${Card}><${NodeTable} cluster=${cluster} reports=${reports} /><//><${Disks} cluster=${cluster} />`}<//>`;
+    <${Loaded} query=${query}>${(cluster) => html`<${Card}><${NodeTable} cluster=${cluster} reports=${reports} /><//><${Disks} cluster=${cluster} />
+      <${Bucket} reports=${reports} />`}<//>`;
 }
 
 export function Node({ name }) {
@@ -102,6 +128,7 @@ export function Node({ name }) {
         ["Metadata lag", number(node.metadata_lag)],
       ]} />
       ${node.state !== "fenced" && html`<${Connections} query=${reports} node=${node.node} />
-        <${Disks} cluster=${cluster} node=${node.node} /><${Settings} owner=${{ broker: name }} />`}`
+        <${Disks} cluster=${cluster} node=${node.node} /><${Bucket} reports=${reports.data} node=${node.node} />
+        <${Settings} owner=${{ broker: name }} />`}`
       : html`<${Card}><${Empty} icon="nodes" title=${node ? "This node is only a controller" : "There is no such node"} /><//>`}<//>`;
 }

@@ -19,8 +19,6 @@ pub(super) fn write(text: &mut Text, bucket: &BucketStatus) {
     (text.counter("ottla_objects_deleted_total", help)).set(bucket.deleted_objects);
     let help = "Memory for records and indexes from the bucket.";
     (text.gauge("ottla_objects_cache_bytes", help)).set(bucket.cache_bytes);
-    let help = "Bytes of led partitions that wait for their upload.";
-    (text.gauge("ottla_objects_upload_lag_bytes", help)).set(bucket.upload_lag_bytes);
     let help = "For how long the oldest upload has been due.";
     (text.gauge("ottla_objects_upload_late_seconds", help)).set(bucket.upload_late_ms as f64 / 1e3);
     let help = "Led partitions whose uploads cannot go on without an operator, up to 20.";

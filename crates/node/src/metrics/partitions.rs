@@ -1,5 +1,7 @@
 //! Metrics of topics, partitions and replicas.
 
+use std::collections::BTreeMap;
+
 use broker::monitor::{LogSample, ReplicaSample, Sample};
 use console::overview::is_under_replicated;
 use metadata::TopicImage;
@@ -120,14 +122,30 @@ pub(super) fn write_each(text: &mut Text, sample: &Sample, all: &[Partition]) {
     rows.retain(|(_, it)| is_reported(it));
     write_states(text, &rows);
     if sample.bucket.is_some() {
-        let help = "Bytes of a tiered partition in the bucket.";
-        (text.gauge("ottla_partition_remote_bytes", help))
-            .of_known(&rows, |it| Some(it.log?.tier?.remote_bytes));
-        let help = "Bytes of a tiered partition that the bucket lacks.";
-        (text.gauge("ottla_partition_upload_lag_bytes", help))
-            .of_known(&rows, |it| Some(it.log?.tier?.lag_bytes));
+        write_tiers(text, &topics, all);
     }
     write_traffic(text, sample, topics);
+}
+
+/// As in Kafka, each node reports the sums over the partitions that it leads.
+fn write_tiers(text: &mut Text, topics: &[(Labels, &TopicImage)], all: &[Partition]) {
+    let mut sums: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
+    let led = all.iter().filter(|it| it.is_led);
+    for (topic, tier) in led.filter_map(|it| Some((it.topic, it.log?.tier?))) {
+        let (remote, lag) = sums.entry(topic).or_default();
+        (*remote, *lag) = (*remote + tier.remote_bytes, *lag + tier.lag_bytes);
+    }
+    let rows = Vec::from_iter((sums.into_iter()).map(|(at, sum)| (topics[at].0.clone(), sum)));
+    text.gauge(
+        "kafka_server_brokertopicmetrics_remotelogsizebytes",
+        "Bytes of led partitions in the bucket.",
+    )
+    .of(&rows, |(remote, _)| *remote);
+    text.gauge(
+        "kafka_server_brokertopicmetrics_remotecopylagbytes",
+        "Bytes of led partitions that wait for their upload.",
+    )
+    .of(&rows, |(_, lag)| *lag);
 }
 
 fn write_states(text: &mut Text, rows: &[(Labels, &Partition)]) {

@@ -9,7 +9,7 @@ use itoa::Integer;
 pub(super) struct Text(pub String);
 
 /// Labels as they are written. The series of one partition share them.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Labels(String);
 
 /// A metric, to which series are added.

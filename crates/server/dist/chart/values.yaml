@@ -15,6 +15,16 @@ settings: {}
 # A schema registry on port 8081, with the TLS, the users and the ACLs of the cluster.
 schemas: false
 
+# A bucket for tiered and diskless topics. docs/operating/object-storage.md has the variables.
+objects:
+  # Such as s3://BUCKET/PREFIX.
+  url: ""
+  # A Secret with the variables of the bucket, such as AWS_ACCESS_KEY_ID. Files that they name belong into the Secret above,
+  # which is at /etc/ottla/secret. The image has no CA certificates, so an https endpoint needs SSL_CERT_FILE.
+  variablesSecret: ""
+  # Instead of keys: a service account that has a role with access to the bucket.
+  serviceAccount: ""
+
 # Workers of Connect on port 8083, with TLS and a password. docs/operating/connect.md shows how to make their Secret.
 connect:
   replicas: 0

@@ -89,6 +89,26 @@ groups:
         annotations:
           summary: "On {{ $labels.instance }}, {{ $labels.dir }} will be full within a day."
           description: "Make room, or lower the retention."
+      - alert: BucketFails
+        expr: max by (job, instance) (ottla_objects_failing) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Requests of {{ $labels.instance }} to the bucket fail."
+          description: "Run `ottla doctor cluster`."
+      - alert: UploadsFallBehind
+        expr: ottla_objects_upload_late_seconds > 300 or ottla_objects_stuck_uploads > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of {{ $labels.instance }} do not reach the bucket in time."
+          description: "Run `ottla doctor cluster`."
+      - alert: ObjectMissingOrDamaged
+        expr: ottla_objects_broken > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot serve records, because their objects are missing or damaged."
+          description: "Run `ottla objects verify`."
       - alert: GroupFallsBehind
         expr: max by (job, consumergroup, topic) (ottla_consumergroup_lag_seconds) > 900
         for: 10m

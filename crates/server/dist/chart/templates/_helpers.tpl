@@ -56,6 +56,9 @@ env:
   - name: OTTLA_CONNECT_CA
     value: /etc/ottla/secret/ca.pem
   {{- end }}
+{{- with (.Values.objects).variablesSecret }}
+envFrom: [{secretRef: {name: {{ quote . }}}}]
+{{- end }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/ottla}
   - {name: config, mountPath: /etc/ottla/config, readOnly: true}

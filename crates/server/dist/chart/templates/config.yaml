@@ -23,6 +23,12 @@ data:
     {{- if .Values.schemas }}
     ottla.schemas.listener=https://0.0.0.0:8081
     {{- end }}
+    {{- with (.Values.objects).url }}
+    ottla.objects.url={{ . }}
+    {{- end }}
+    {{- if (.Values.objects).serviceAccount }}
+    ottla.objects.credentials=role
+    {{- end }}
     {{- /* Without toJson, Helm prints a large number as 6.048e+08. */}}
     {{- range $key, $value := .Values.settings }}
     {{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) }}

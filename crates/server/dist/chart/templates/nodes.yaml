@@ -17,6 +17,9 @@ spec:
       annotations:
         checksum/config: {{ include (print .Template.BasePath "/config.yaml") . | sha256sum | quote }}
     spec:
+      {{- with (.Values.objects).serviceAccount }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # The node would take variables such as OTTLA_PORT for settings.
       enableServiceLinks: false

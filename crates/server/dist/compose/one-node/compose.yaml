@@ -14,6 +14,8 @@ services:
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,SERVICES:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: SERVICES
       OTTLA_OTTLA_SCHEMAS_LISTENER: 0.0.0.0:8081
+      # A folder stands in for the bucket of tiered and diskless topics. docs/operating/object-storage.md has real ones.
+      # OTTLA_OTTLA_OBJECTS_URL: file:///var/lib/ottla/bucket
       # For the health check, and for `docker compose exec`.
       OTTLA_BOOTSTRAP: localhost:19092
     healthcheck:

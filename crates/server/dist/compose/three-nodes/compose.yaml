@@ -24,6 +24,11 @@ x-settings: &settings
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,SERVICES:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: SERVICES
   OTTLA_OTTLA_SCHEMAS_LISTENER: 0.0.0.0:8081
+  # A bucket for tiered and diskless topics. The keys come from your shell. For https, mount CAs and set SSL_CERT_FILE.
+  # OTTLA_OTTLA_OBJECTS_URL: s3://BUCKET/PREFIX
+  # AWS_ENDPOINT_URL: http://HOST:PORT
+  # AWS_ACCESS_KEY_ID: ${AWS_ACCESS_KEY_ID:?}
+  # AWS_SECRET_ACCESS_KEY: ${AWS_SECRET_ACCESS_KEY:?}
   # For the health check, and for `docker compose exec`.
   OTTLA_BOOTSTRAP: localhost:19092
 
