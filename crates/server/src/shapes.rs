@@ -43,6 +43,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["txn", "abort"] => Vec::<txn::Aborted>::shape(),
         ["objects", "usage"] => Vec::<objects::Usage>::shape(),
         ["objects", "verify"] => objects::Verified::shape(),
+        ["objects", "restore-groups"] => Vec::<objects::RestoredGroup>::shape(),
         ["objects", "restore"] => Vec::<objects::Restored>::shape(),
         ["top"] => top::Activity::shape(),
         ["profile", "list"] => Vec::<profile::Profile>::shape(),

@@ -65,6 +65,11 @@ echo '{\"process\": \"a\", \"type\": \"ok\"}' > history.jsonl
 mkdir -p target failures
 ottla sim draw --seed 17 > failures/0x1eb.toml";
 
+/// Runs against another cluster, whose bucket becomes the folder `bucket` of the examples.
+const BUCKET: &str = "
+ottla topic create events -c remote.storage.enable=true
+until ottla objects verify file://$PWD/bucket; do sleep 0.2; done";
+
 enum Need {
     /// Another text in the place of a part of the example: a path or port that a test cannot use.
     Instead(&'static str, &'static str),
@@ -87,6 +92,15 @@ const NEEDS: &[(&str, Need)] = &[
         Instead("--config", "--data new-data --config"),
     ),
     ("s3://", Instead("s3://acme-backups/events", "backups")),
+    (
+        "s3://",
+        Instead("s3://acme-events/production", "file://$PWD/bucket"),
+    ),
+    (
+        "ottla objects",
+        Instead("--config server.properties", "file://$PWD/bucket"),
+    ),
+    ("objects restore", Instead("--data data", "--data new-data")),
     ("ottla topic create", Instead("orders", "new-orders")),
     ("ottla topic create", Instead("payments", "new-payments")),
     ("ottla topic create", Instead("greetings", "new-greetings")),
@@ -271,6 +285,13 @@ fn with_registry(command: &mut Command) {
     command.arg("--schemas=127.0.0.1:0");
 }
 
+fn start_with_bucket(dir: TempDir, bucket: &Path) -> Node {
+    Node::start_in(dir, |command| {
+        small(command);
+        command.arg(format!("-Xottla.objects.url=file://{}", bucket.display()));
+    })
+}
+
 fn succeed(mut command: Command) {
     let mut child = command.spawn().unwrap();
     let _watchdog = watchdog(&child);
@@ -307,6 +328,10 @@ fn try_example(example: &Example, template: &Path) -> Result<(), String> {
     let (node, _dir) = match example.needs_node || text.contains("--join") {
         true if text.starts_with("ottla cluster") => (Some(three_nodes()), Some(dir)),
         true if text.contains("schema") => (Some(Node::start_in(dir, with_registry)), None),
+        true if text.contains("remote.storage") || text.contains("diskless") => {
+            let bucket = dir.join("bucket");
+            (Some(start_with_bucket(dir, &bucket)), None)
+        }
         true => (Some(Node::start_in(dir, small)), None),
         false => (None, Some(dir)),
     };
@@ -353,6 +378,11 @@ fn every_example_works() {
     let (code, template) = template.stop();
     assert_eq!(code, 0);
     succeed(shell(FILES, template.path()));
+    let other = start_with_bucket(TempDir::new(), &template.join("bucket"));
+    let mut create = shell(BUCKET, template.path());
+    create.env("OTTLA_BOOTSTRAP", &other.bootstrap);
+    succeed(create);
+    other.stop();
 
     let mut examples: Vec<Example> = leaves()
         .iter()

@@ -19,12 +19,12 @@ rows! {
         remote_bytes: Size,
         /// Size of the largest replica of each partition, if the user may describe the cluster.
         local_bytes: Option<Size>,
-        /// Number of offsets that the bucket lacks, if all leaders have answered.
+        /// Number of offsets that are in no chunk yet, if all leaders have answered.
         upload_lag: Option<i64>,
     }
 }
 
-/// The tiers of a topic that has `remote.storage.enable=true`. The caller adds `local_bytes`.
+/// `None` unless the topic is tiered or diskless. The caller adds `local_bytes`.
 pub async fn of(
     admin: &mut Admin<TokioEnv>,
     topic: &Topic,

@@ -1,5 +1,6 @@
-//! `ottla objects`: the bucket of tiered topics. These commands read the bucket itself, and need no node.
+//! `ottla objects`: the bucket of tiered and diskless topics. These commands read the bucket itself.
 
+mod groups;
 mod restore;
 mod usage;
 mod verify;
@@ -8,8 +9,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::exit::{self, Exit, Failure};
-use admin::output::{Output, Time};
-use anyhow::Result;
+use admin::output::{self, Output, Time};
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use env::Env;
 use env::objects::{ErrorKind, Refusal};
@@ -20,6 +21,7 @@ use tier::key::{self, SnapshotKey};
 use tier::{Bucket, TierError};
 use types::Uuid;
 
+pub use groups::RestoredGroup;
 pub use restore::Restored;
 pub use usage::Usage;
 pub use verify::Verified;
@@ -27,7 +29,7 @@ pub use verify::Verified;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const REQUESTS_AT_ONCE: usize = 32;
 
-/// Examine the bucket of tiered topics, or found a new cluster from it.
+/// Examine the bucket of tiered and diskless topics, or found a new cluster from it.
 #[derive(Debug, Args)]
 pub struct ObjectsArgs {
     #[command(subcommand)]
@@ -39,6 +41,7 @@ enum Command {
     Usage(usage::ShowUsage),
     Verify(verify::Verify),
     Restore(restore::Restore),
+    RestoreGroups(groups::RestoreGroups),
 }
 
 pub fn run(args: &ObjectsArgs, output: Output) -> Result<Exit> {
@@ -46,6 +49,7 @@ pub fn run(args: &ObjectsArgs, output: Output) -> Result<Exit> {
         Command::Usage(args) => usage::run(args, output),
         Command::Verify(args) => verify::run(args, output),
         Command::Restore(args) => restore::run(args, output),
+        Command::RestoreGroups(args) => groups::run(args, output),
     }
 }
 
@@ -79,34 +83,38 @@ impl Location {
         self.space.map_or(key::PREFIX.to_owned(), key::folder_of)
     }
 
-    /// The newest metadata of the one cluster that is meant.
-    async fn newest(&self, bucket: &Bucket) -> Result<(SnapshotKey, Image)> {
+    /// The newest metadata of the one cluster that is meant. That is never the cluster with the id `except`.
+    async fn newest(&self, bucket: &Bucket, except: Option<&str>) -> Result<(SnapshotKey, Image)> {
         let prefix = self.space.map_or(key::PREFIX.to_owned(), key::snapshots_of);
         let snapshots = bucket.snapshots(&prefix).await.map_err(failure)?;
         let newest = BTreeMap::from_iter(snapshots.into_iter().map(|it| (it.space, it)));
-        let key = match Vec::from_iter(newest.into_values())[..] {
-            [key] => key,
-            [] => {
-                let what = "the bucket has no metadata of such a cluster";
-                let next = "check the URL with its prefix; a cluster uploads its metadata once it has a tiered topic";
-                return Err(Failure::new(Exit::NotFound, what).next(next).into());
+        let mut found = Vec::new();
+        for key in newest.into_values() {
+            let image = bucket.read_snapshot(key).await.map_err(failure)?;
+            if except != Some(image.cluster_id().as_str()) {
+                found.push((key, image));
             }
-            ref several => {
-                let each = |it: &SnapshotKey| {
-                    format!(
-                        "{} (last written {})",
-                        key::hex(it.space),
-                        Time(it.written_at.0).utc()
-                    )
-                };
-                let list = Vec::from_iter(several.iter().map(each)).join(", ");
-                let what = format!("the bucket has the spaces of several clusters: {list}");
-                return Err(Failure::usage(what)
-                    .next("choose one with `--space SPACE`")
-                    .into());
-            }
+        }
+        if found.len() > 1 {
+            let each = |(key, image): &(SnapshotKey, Image)| {
+                let (space, time) = (key::hex(key.space), Time(key.written_at.0).utc());
+                let cluster = image.cluster_id();
+                let cluster = output::printable(cluster.as_str());
+                format!("\n  {space}: cluster {cluster}, last written {time}")
+            };
+            let list: String = found.iter().map(each).collect();
+            let what = format!("the bucket has the spaces of several clusters:{list}");
+            bail!(Failure::usage(what).next("choose one with `--space SPACE`"));
+        }
+        let Some(one) = found.pop() else {
+            let what = match except {
+                Some(_) => "the bucket has no metadata of an earlier cluster",
+                None => "the bucket has no metadata of such a cluster",
+            };
+            let next = "check the URL with its prefix; a cluster uploads its metadata once it has a tiered topic";
+            bail!(Failure::new(Exit::NotFound, what).next(next));
         };
-        Ok((key, bucket.read_snapshot(key).await.map_err(failure)?))
+        Ok(one)
     }
 }
 

@@ -18,14 +18,14 @@ use super::{Location, open, verify};
 
 /// Found a new cluster from the bucket alone, when the disks of the old one are lost.
 ///
-/// It formats the data directory of one node, with the topics, settings, users and ACLs of the old cluster. Tiered topics
-/// have their uploaded records at the same offsets, and no record is copied. Other topics are empty, and groups have no
-/// offsets. The bucket does not change, so the old cluster can still run.
+/// It formats the data directory of one node, with the topics, settings, users and ACLs of the old cluster. Tiered and
+/// diskless topics have the records of their chunks at the same offsets, and no record is copied. Other topics are empty.
+/// The bucket does not change, so the old cluster can still run.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ottla objects restore s3://bucket/prefix --data data --dry-run
-  ottla objects restore --config server.properties")]
+  ottla objects restore s3://acme-events/production --data data --dry-run
+  ottla objects restore --config server.properties --data data")]
 pub(super) struct Restore {
     #[command(flatten)]
     location: Location,
@@ -44,7 +44,7 @@ rows! {
         topic: String => "TOPIC",
         /// Number of partitions.
         partitions: usize => "PARTITIONS",
-        /// Whether it is tiered. Otherwise it is empty.
+        /// Whether it is tiered or diskless. Otherwise it is empty.
         tiered: bool => "TIERED",
         /// Number of offsets that it has.
         records: i64 => "RECORDS",
@@ -64,7 +64,7 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
     keep_new_files_private();
     let (key, image, problems) = connect::run(None, async |env, _| {
         let bucket = open(&env, &settings)?;
-        let (key, old) = args.location.newest(&bucket).await?;
+        let (key, old) = args.location.newest(&bucket, None).await?;
         if config.cluster_id == Some(old.cluster_id()) {
             let what =
                 "the new cluster needs an id of its own, so that no node of the old one joins it";
@@ -88,8 +88,8 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
     let rows = Vec::from_iter(image.topics().map(|it| row(&image, it)));
     output::list(output, &rows)?;
     tell!(
-        "the metadata are from {}; missing are later changes, records that were not uploaded by then, the offsets of \
-         groups, and the schemas of the registry; the last transactions can be incomplete",
+        "the metadata are from {}; missing are later changes, the records that were in no chunk by then, also those \
+         of diskless topics, all records of other topics, share groups, and the schemas of the registry; the last transactions can be incomplete",
         Time(key.written_at.0).utc()
     );
     if !problems.is_empty() {
@@ -105,7 +105,9 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
             image.cluster_id()
         );
         tell!(
-            "next: start it with the same ottla.objects.url, add further nodes with `--join`, and then add replicas"
+            "next: start it with the same ottla.objects.url, and run `ottla objects restore-groups URL --space {}` \
+             before any consumer; then add nodes with `--join`, and replicas",
+            tier::key::hex(key.space)
         );
     }
     Ok(if problems.is_empty() {

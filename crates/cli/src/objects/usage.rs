@@ -20,7 +20,7 @@ use super::{Location, failure, open};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ottla objects usage s3://bucket/prefix
+  ottla objects usage s3://acme-events/production
   ottla objects usage --config server.properties")]
 pub(super) struct ShowUsage {
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(super) struct ShowUsage {
 }
 
 rows! {
-    /// The objects of a topic in one space, or the snapshots of its metadata.
+    /// The objects of a topic in one space, or the snapshots of its metadata and offsets.
     struct Usage {
         /// The folder of one cluster. A restore, and a recovery of the quorum, each begin a new one.
         space: String => "SPACE",

@@ -21,7 +21,7 @@ use super::{Location, REQUESTS_AT_ONCE, failure, open};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ottla objects verify s3://bucket/prefix
+  ottla objects verify s3://acme-events/production
   ottla objects verify --config server.properties --records")]
 pub(super) struct Verify {
     #[command(flatten)]
@@ -67,7 +67,7 @@ pub(super) fn run(args: &Verify, output: Output) -> Result<Exit> {
     let settings = args.location.settings(&[])?;
     let verified = connect::run(None, async |env, _| {
         let bucket = &open(&env, &settings)?;
-        let (key, image) = args.location.newest(bucket).await?;
+        let (key, image) = args.location.newest(bucket, None).await?;
         let (chunks, mut problems) = chunks(bucket, &image).await?;
         let check = |it @ (partition, chunk): (_, Extent)| async move {
             (

@@ -103,7 +103,7 @@ rows! {
         configs: BTreeMap<String, Option<String>>,
         /// The partitions.
         partitions: Vec<DescribedPartition>,
-        /// Where the records are, if the topic is tiered.
+        /// Where the records are, if the topic is tiered or diskless.
         tiers: Option<Tiers>,
     }
     /// The offsets of a partition.
@@ -184,7 +184,8 @@ async fn describe_one(
     };
     let partitions = partitions(admin, topic, damaged).await;
     let mut tiers = None;
-    if (settings.iter()).any(|it| it.key == "remote.storage.enable" && it.source == "topic") {
+    let switches = ["remote.storage.enable", "diskless.enable"];
+    if (settings.iter()).any(|it| switches.contains(&&*it.key) && it.source == "topic") {
         tiers = admin::topic::tiers::of(admin, topic, &partitions).await;
     }
     if let Some(tiers) = &mut tiers {

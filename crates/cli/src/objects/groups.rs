@@ -1,0 +1,122 @@
+//! `ottla objects restore-groups`
+
+use std::collections::BTreeMap;
+
+use admin::connect::Connect;
+use admin::exit::{Exit, Failure, Tally};
+use admin::output::{self, Output, printable, rows};
+use admin::topic;
+use anyhow::Result;
+use clap::Args;
+use client::{Admin, CommittedOffset, Isolation, OffsetSpec, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::Str;
+use types::Offset;
+
+use super::{Location, failure, open};
+
+/// Give the consumer groups of a restored cluster their offsets from the bucket.
+///
+/// Run it after `ottla objects restore` and the start of the node, and before the consumers. The offsets are from before
+/// the lost records, so a group can repeat work, and skips none. Offsets that a group already has stay.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla objects restore-groups s3://acme-events/production
+  ottla objects restore-groups --config server.properties")]
+pub(super) struct RestoreGroups {
+    #[command(flatten)]
+    location: Location,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+rows! {
+    /// The offsets of a group.
+    struct RestoredGroup {
+        /// Id of the group.
+        group: String => "GROUP",
+        /// Number of partitions that have got an offset.
+        restored: usize => "RESTORED",
+        /// Number of partitions that already had one.
+        kept: usize => "KEPT",
+    }
+}
+
+pub(super) fn run(args: &RestoreGroups, output: Output) -> Result<Exit> {
+    let (settings, mut tally) = (args.location.settings(&[])?, Tally::default());
+    let rows = args.connect.stream(async |env, options| {
+        let (bucket, admin) = (open(&env, &settings)?, &mut Admin::new(&env, options));
+        let topics = topic::list(admin).await?;
+        let own = admin.cluster().metadata().cluster_id.clone();
+        let (key, old) = args.location.newest(&bucket, own.as_deref()).await?;
+        // A restore keeps the ids of topics. In another topic with the same name, the offsets mean nothing.
+        let is_restored = |name: &Str| {
+            let id = old.topic(name).map(|it| it.id);
+            topics
+                .iter()
+                .any(|it| it.name == *name && Some(it.id) == id)
+        };
+        let saved = tier::offsets::for_restore(&bucket, key, &old).await;
+        let mut groups: BTreeMap<Str, BTreeMap<TopicPartition, Offset>> = BTreeMap::new();
+        for ((group, topic), offsets) in saved.map_err(failure)? {
+            if !is_restored(&topic) {
+                let what = format!("topic {topic} of this cluster is not the one in the bucket");
+                let next = "name the cluster that `ottla objects restore` has founded";
+                tally.failed(&Failure::new(Exit::Precondition, what).next(next));
+                continue;
+            }
+            let at = |(index, offset)| (TopicPartition::new(topic.clone(), index), offset);
+            (groups.entry(group).or_default()).extend(offsets.into_iter().map(at));
+        }
+        let mut rows = Vec::new();
+        for (group, offsets) in groups {
+            match commit(admin, &group, offsets).await {
+                Ok(row) => {
+                    tally.done();
+                    rows.push(row);
+                }
+                Err(error) => tally.failed(&Failure::client(
+                    &format!("group {}", printable(&group)),
+                    &error,
+                )),
+            }
+        }
+        Ok(rows)
+    })?;
+    output::list(output, &rows)?;
+    Ok(tally.exit())
+}
+
+async fn commit(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+    mut offsets: BTreeMap<TopicPartition, Offset>,
+) -> client::Result<RestoredGroup> {
+    let partitions = Vec::from_iter(offsets.keys().cloned());
+    for (at, present) in admin.group_offsets(group, Some(&partitions)).await? {
+        present?;
+        offsets.remove(&at);
+    }
+    // The old cluster can have gone on since the restore.
+    let latest = offsets.keys().map(|at| (at.clone(), OffsetSpec::Latest));
+    let ends = admin.list_offsets(latest.collect(), Isolation::ReadUncommitted);
+    let mut wanted = BTreeMap::new();
+    for (at, end) in ends.await {
+        let committed = CommittedOffset {
+            offset: offsets[&at].min(end?.offset.unwrap_or(Offset(0))),
+            leader_epoch: None,
+            metadata: Str::new(),
+        };
+        wanted.insert(at, committed);
+    }
+    if !wanted.is_empty() {
+        let results = admin.alter_group_offsets(group, &wanted).await?;
+        results.into_values().try_for_each(|it| it)?;
+    }
+    Ok(RestoredGroup {
+        group: group.to_string(),
+        restored: wanted.len(),
+        kept: partitions.len() - wanted.len(),
+    })
+}
