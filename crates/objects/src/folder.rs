@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::ObjectStore;
@@ -19,12 +20,28 @@ use env::objects::{
 #[derive(Clone, Debug)]
 pub struct Folder {
     root: PathBuf,
+    put_delay: Duration,
+    get_delay: Duration,
 }
 
 impl Folder {
     /// Does not touch the disk.
     pub fn new(root: impl Into<PathBuf>) -> Folder {
-        Folder { root: root.into() }
+        Folder {
+            root: root.into(),
+            put_delay: Duration::ZERO,
+            get_delay: Duration::ZERO,
+        }
+    }
+
+    /// Lets each put and each get wait first, as a model of a cloud's bucket for benchmarks.
+    #[must_use]
+    pub fn with_delays(self, put_delay: Duration, get_delay: Duration) -> Folder {
+        Folder {
+            put_delay,
+            get_delay,
+            ..self
+        }
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, ObjectError> {
@@ -36,6 +53,7 @@ impl ObjectStore for Folder {
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> Request<'a, ()> {
         Box::pin(async move {
             let path = self.path(key)?;
+            wait(self.put_delay).await;
             blocking(move || write(&path, &bytes)).await
         })
     }
@@ -44,6 +62,7 @@ impl ObjectStore for Folder {
         Box::pin(async move {
             let path = self.path(key)?;
             check_range(&range)?;
+            wait(self.get_delay).await;
             blocking(move || read(&path, range)).await
         })
     }
@@ -67,6 +86,13 @@ impl ObjectStore for Folder {
             blocking(move || paths.try_for_each(|it| if_exists(fs::remove_file(it)).map(drop)))
                 .await
         })
+    }
+}
+
+async fn wait(delay: Duration) {
+    // Even an empty sleep lasts until the timer's next tick.
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
     }
 }
 

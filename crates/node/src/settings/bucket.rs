@@ -1,10 +1,11 @@
 //! Opens the bucket that the settings name.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use env::ObjectStore;
-use objects::Credentials;
+use objects::{Credentials, Folder};
 
 use super::Settings;
 
@@ -26,5 +27,24 @@ pub fn open(settings: &Settings) -> Result<Option<Arc<dyn ObjectStore>>> {
         }
         return Ok(None);
     };
-    Ok(Some(objects::open(url.trim(), credentials).context(URL)?))
+    let url = url.trim();
+    Ok(Some(match url.split_once('?') {
+        Some((place, query)) if place.starts_with("file:///") => {
+            Arc::new(delayed(&place["file://".len()..], query).context(URL)?)
+        }
+        _ => objects::open(url, credentials).context(URL)?,
+    }))
+}
+
+/// A folder that responds as late as a cloud's bucket. tests/bench/objects.py measures with it.
+fn delayed(path: &str, query: &str) -> Result<Folder> {
+    let (mut put, mut get) = (0, 0);
+    for option in query.split('&') {
+        match option.split_once('=').map(|(key, ms)| (key, ms.parse())) {
+            Some(("put.delay.ms", Ok(ms))) => put = ms,
+            Some(("get.delay.ms", Ok(ms))) => get = ms,
+            _ => bail!("a folder's URL takes only put.delay.ms=N and get.delay.ms=N after its `?`"),
+        }
+    }
+    Ok(Folder::new(path).with_delays(Duration::from_millis(put), Duration::from_millis(get)))
 }

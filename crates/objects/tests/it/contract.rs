@@ -72,3 +72,29 @@ async fn azure_gets_its_own_requests() {
         assert!(request.headers["authorization"].starts_with("SharedKey account:"));
     }
 }
+
+#[tokio::test]
+async fn uploads_ask_for_the_encryption_of_the_variables() {
+    let server = Server::start(mock::bucket());
+    let (kind, key) = ("AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID");
+    for variables in [
+        &[][..],
+        &[(kind, "AES256")],
+        &[(kind, "aws:kms"), (key, "alias/events")],
+    ] {
+        let store = server.store("s3://b", variables);
+        store.put("k", "x".into()).await.unwrap();
+        let put = server.requests().pop().unwrap();
+        let sent = ["", "-aws-kms-key-id"].iter().filter_map(|it| {
+            put.headers
+                .get(&format!("x-amz-server-side-encryption{it}"))
+        });
+        assert!(sent.eq(variables.iter().map(|it| it.1)), "{put:?}");
+    }
+    let keys = [("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
+    for wrong in [(kind, "aes"), (key, "alias/events")] {
+        let variables = [keys[0], keys[1], wrong];
+        let error = (server.open("s3://b", Credentials::Keys, &variables)).unwrap_err();
+        assert!(error.to_string().contains(kind), "{error}");
+    }
+}
