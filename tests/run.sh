@@ -50,7 +50,7 @@ conformance() {
 }
 
 parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup objects tiers connect connect-sinks postgres quick-start launchers telemetry viewer"
-[ "$*" != sample ] || set -- kill transactions tools cluster security monitoring console schemas packages backup objects viewer streams-sample connect postgres-sample connect-sinks-sample
+[ "$*" != sample ] || set -- kill transactions tools cluster security monitoring console schemas packages backup objects tiers-sample viewer streams-sample connect postgres-sample connect-sinks-sample
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -75,6 +75,7 @@ for name in ${*:-$parts}; do
         backup) part backup python_part backup tests/backup/backup.py ;;
         objects) part objects python_part objects tests/backup/contract.py ;;
         tiers) part tiers python_part tiers tests/tiers/tiers.py ;;
+        tiers-sample) part tiers-sample python_part tiers-sample tests/tiers/tiers.py --sample ;;
         connect) part connect python_part connect tests/connect/worker.py ;;
         connect-sinks) part connect-sinks python_part connect-sinks tests/connect/sinks.py ;;
         connect-sinks-sample) part connect-sinks-sample python_part connect-sinks-sample tests/connect/sinks.py --sample ;;
