@@ -122,13 +122,7 @@ impl<E: Env> Rewriter<'_, E> {
                 cache.chunks(id, &head).await?,
                 self.uploader.env.clock().wall(),
             );
-            let dirt = Dirt::find(
-                chunks.iter(),
-                head.local_start_min(),
-                head.end,
-                now,
-                &config,
-            );
+            let dirt = Dirt::find(chunks.iter(), dirty_start(&head), head.end, now, &config);
             if dirt.is_due(&config) {
                 let stream = id.partition.0 as u64;
                 let mut random = self.uploader.env.entropy().stream("compaction", stream);
@@ -331,5 +325,9 @@ impl<E: Env> Rewriter<'_, E> {
 }
 
 fn is_dirty(backlog: &Backlog, head: &Head) -> bool {
-    backlog.config.compacts() && head.local_start_min().is_before(head.end)
+    backlog.config.compacts() && dirty_start(head).is_before(head.end)
+}
+
+fn dirty_start(head: &Head) -> Offset {
+    head.start.max(head.compacted)
 }
