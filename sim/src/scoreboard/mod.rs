@@ -54,6 +54,10 @@ pub struct Scoreboard {
     /// Go on with nothing planted, until so many seeds have run in all.
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     control: u64,
+    /// Run each seed once with all bugs, and with single ones only if that fails. This is several times
+    /// as fast, misses some finds, and counts the changed runs only of these seeds.
+    #[arg(long)]
+    screen: bool,
     /// Fail if a bug is not found.
     #[arg(long)]
     no_misses: bool,
@@ -136,7 +140,7 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
         return Err(SimError::NotBuiltIn);
     }
     if args.child {
-        worker::serve(&args.choices);
+        worker::serve(&args.choices, args.screen);
         return Ok(Done::Child(String::new()));
     }
     args.choices.check()?;
@@ -266,6 +270,7 @@ impl Scoreboard {
         let options = [
             (self.start != 0).then(|| format!("start {}", self.start)),
             (self.finds != FINDS).then(|| format!("finds {}", self.finds)),
+            self.screen.then(|| "screen".to_owned()),
             self.only.as_ref().map(|it| format!("only {it}")),
             self.sample.map(|it| format!("sample {it}")),
             self.list

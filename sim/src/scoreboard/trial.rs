@@ -12,6 +12,7 @@ use types::mutants::was_reached;
 use world::TraceOptions;
 
 use crate::run::{run_scenario, runs_like};
+use crate::scenario::Scenario;
 use crate::swarm::Choices;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,8 +40,11 @@ pub(super) enum Effect {
     Found { invariant: String, detail: String },
 }
 
-pub(super) fn run(job: &Job, choices: &Choices) -> Trial {
+pub(super) fn run(job: &Job, choices: &Choices, screens: bool) -> Trial {
     let scenario = choices.draw(job.seed);
+    if screens && passes_with_all(job, &scenario) {
+        return Trial::Reached(BTreeMap::new());
+    }
     activate(&[]);
     let (control, _) = run_scenario(&scenario, TraceOptions::default());
     if let Some(failure) = control.failure {
@@ -73,6 +77,15 @@ pub(super) fn run(job: &Job, choices: &Choices) -> Trial {
         }
     }
     Trial::Reached(effects)
+}
+
+/// Most seeds find none of the rare bugs, and one run shows that. But a bug shifts the schedule of the
+/// others, so one of them could have failed alone.
+fn passes_with_all(job: &Job, scenario: &Scenario) -> bool {
+    let names = job.alone.iter().chain(&job.together);
+    activate(&Vec::from_iter(names.map(String::as_str)));
+    let (outcome, _) = run_scenario(scenario, TraceOptions::default());
+    outcome.failure.is_none()
 }
 
 /// Whether this program was built with the planted bugs.

@@ -65,10 +65,10 @@ impl Drop for Worker {
 }
 
 /// The child's side.
-pub(super) fn serve(choices: &Choices) {
+pub(super) fn serve(choices: &Choices, screens: bool) {
     let lines = io::stdin().lines().map_while(Result::ok);
     for job in lines.map_while(|line| serde_json::from_str(&line).ok()) {
-        let answer = serde_json::to_string(&trial::run(&job, choices));
+        let answer = serde_json::to_string(&trial::run(&job, choices, screens));
         if writeln!(io::stdout(), "{}", answer.expect("maps and strings")).is_err() {
             return;
         }

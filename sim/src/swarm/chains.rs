@@ -7,11 +7,11 @@ use super::features::is_alone;
 use super::text;
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
-    AfterSync, CleanRestart, CutLink, FailSync, IoErrors, Isolate, Kill, KillClient, LostNames,
-    LostSectors, NoSpace, Pause, PowerLoss, SlowDisk, StallDisk,
+    AfterSync, CleanRestart, CutLink, FailSync, IoErrors, Isolate, Kill, KillClient, LoseLog,
+    LostNames, LostSectors, NoSpace, Pause, PowerLoss, ReplaceDisk, SlowDisk, StallDisk,
 };
 use crate::faults::{Direction, Fault, Planned, Target};
-use crate::scenario::Scenario;
+use crate::scenario::{Operation, Scenario, node_id};
 
 /// A chain of several steps needs a cluster that works between them. Damage and moved clocks stay,
 /// because the clients were fitted to them.
@@ -154,6 +154,32 @@ pub(super) fn add_absences(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         at_ms += rng.between(ms / 4, ms + 500);
     }
     lengthen(scenario, end_ms);
+}
+
+/// The brokers stop one by one, so that the ISRs dwindle. The last one loses something, and is the
+/// first to return.
+pub(super) fn dwindle(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let cluster = &scenario.cluster;
+    let (last, mut at_ms) = (node_id(cluster.fragile), rng.below(1_000));
+    for id in cluster.brokers() {
+        if id != last && cluster.founders() != [id] {
+            let (on, fault) = (Target::Nodes(vec![id.0]), stop(rng.between(1_500, 3_000)));
+            scenario.faults.push(Planned { at_ms, on, fault });
+            at_ms += rng.between(50, 400);
+        }
+    }
+    // Fewer voters might not survive the loss of a disk.
+    let mut operations = scenario.operator.iter().flat_map(|it| &it.operations);
+    let may_lose =
+        cluster.survives_a_disk() && !operations.any(|it| *it == Operation::ChangeVoters);
+    let (down_ms, log) = (rng.magnitude(1, 300), rng.index(64));
+    let fault = match rng.below(3) {
+        0 if may_lose => ReplaceDisk { down_ms }.into(),
+        1 if may_lose && !cluster.second_log_dir => LoseLog { down_ms, log }.into(),
+        _ => PowerLoss { down_ms }.into(),
+    };
+    let on = Target::Fragile;
+    scenario.faults.push(Planned { at_ms, on, fault });
 }
 
 /// The storm lasts at least so long, and the producers write until it ends.

@@ -7,11 +7,9 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::Size;
 use crate::faults::ambush::{Ambush, Cue, Victim};
-use crate::faults::kinds::{
-    CleanRestart, Isolate, Kill, LoseLog, PowerLoss, ReplaceDisk, RollingRestart, StallDisk,
-};
+use crate::faults::kinds::{Isolate, Kill, PowerLoss, RollingRestart, StallDisk};
 use crate::faults::{Aim, Direction, Fault, Kind, Planned, Target};
-use crate::scenario::{Cluster, Scenario, node_id};
+use crate::scenario::{Cluster, Scenario};
 
 /// The requests between nodes that ambushes wait for.
 const APIS: [ApiKey; 8] = [
@@ -95,13 +93,6 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario, size: Size) -> Vec
                 on: Target::All,
                 fault: RollingRestart { down_ms: 10 }.into(),
             });
-        }
-        if plan.rng.chance(if cluster.founders().len() == 1 {
-            300_000
-        } else {
-            80_000
-        }) {
-            plan.dwindle(cluster);
         }
     }
     if cluster.survives_a_disk() {
@@ -257,47 +248,5 @@ impl Planner<'_> {
                 fault: Fault::Ambush(ambush),
             });
         }
-    }
-
-    /// The brokers stop one by one, so that the ISRs dwindle. The last one loses something, and is
-    /// the first to return.
-    fn dwindle(&mut self, cluster: &Cluster) {
-        let (rng, last, mut at_ms) = (
-            &mut *self.rng,
-            node_id(cluster.fragile),
-            self.bursts[0].start / 2,
-        );
-        for id in cluster
-            .brokers()
-            .into_iter()
-            .filter(|id| *id != last && cluster.founders() != [*id])
-        {
-            let fault = CleanRestart {
-                down_ms: rng.between(1_500, 3_000),
-                patience_ms: 1_000,
-            }
-            .into();
-            self.planned.push(Planned {
-                at_ms,
-                on: Target::Nodes(vec![id.0]),
-                fault,
-            });
-            at_ms += rng.between(50, 400);
-        }
-        let down_ms = rng.magnitude(1, 300);
-        let fault = match rng.below(3) {
-            0 if cluster.survives_a_disk() => ReplaceDisk { down_ms }.into(),
-            1 if cluster.survives_a_disk() && !cluster.second_log_dir => LoseLog {
-                down_ms,
-                log: rng.index(64),
-            }
-            .into(),
-            _ => PowerLoss { down_ms }.into(),
-        };
-        self.planned.push(Planned {
-            at_ms,
-            on: Target::Fragile,
-            fault,
-        });
     }
 }

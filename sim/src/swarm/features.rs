@@ -142,6 +142,13 @@ pub(super) const VARIATIONS: &[Feature] = &[
         add: chains::calm_down,
     },
     Feature {
+        name: "dwindle",
+        about: "the brokers stop one by one, and the last one loses something",
+        percent: [0, 25],
+        suits: |it| it.cluster.replicas() > 1 && it.cluster.founders().len() != 2,
+        add: chains::dwindle,
+    },
+    Feature {
         name: "wide",
         about: "a topic has many partitions",
         percent: [20, 4],

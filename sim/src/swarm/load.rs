@@ -166,7 +166,13 @@ pub(super) fn compact_often(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 }
 
 pub(super) fn shrink_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    set_segment_bytes(scenario, rng.between(800, 2_500) as u32);
+    // The coordinators can write a batch that is larger than a segment, and a producer cannot.
+    let least = if scenario.producers.is_empty() && scenario.queue.is_none() {
+        300
+    } else {
+        800
+    };
+    set_segment_bytes(scenario, rng.magnitude(least, 2_500) as u32);
 }
 
 fn set_segment_bytes(scenario: &mut Scenario, bytes: u32) {
