@@ -48,7 +48,7 @@ const MUTANTS: [(&str, fn()); 12] = [
 const IN_TRANSCRIPTS: [(&str, &[&str]); 6] = [
     (
         include_str!("transcripts/static_reused_generation.txt"),
-        &["GRP-absent", "GRP-absent/b"],
+        &["GRP-absent", "GRP-absent/b", "GRP-absent-upgrade"],
     ),
     (
         include_str!("transcripts/transactions.txt"),

@@ -28,10 +28,11 @@ pub(super) enum Kind {
     /// A classic member that keeps its partitions while it joins, and runs our client's assignor.
     Cooperative,
     Consumer,
-    /// All static members have the same instance id.
+    /// This kind and the next have the same instance id in all members.
     StaticClassic,
-    StaticCooperative,
     StaticConsumer,
+    /// A cooperative member with an instance id of its own. It reports no partitions that it has lost.
+    StaticCooperative,
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -48,6 +49,7 @@ pub(super) struct Member {
     kind: Kind,
     pub phase: Phase,
     pub id: Str,
+    instance_id: Option<Str>,
     pub epoch: i32,
     /// The last assignment. The application follows it later.
     pub assigned: Vec<i32>,
@@ -71,6 +73,11 @@ impl Member {
             kind,
             phase: Phase::Stopped,
             id,
+            instance_id: match kind {
+                Kind::StaticClassic | Kind::StaticConsumer => Some(Str::from_static("i")),
+                Kind::StaticCooperative => Some(format!("i{index}").into()),
+                Kind::Classic | Kind::Cooperative | Kind::Consumer => None,
+            },
             epoch: 0,
             assigned: Vec::new(),
             owned: Vec::new(),
@@ -94,7 +101,7 @@ impl Member {
             }
         }
         let (group_id, member_id, group_instance_id) =
-            (GROUP.clone(), self.id.clone(), self.instance_id());
+            (GROUP.clone(), self.id.clone(), self.instance_id.clone());
         let generation_id = self.epoch;
         match &self.phase {
             Phase::Joining if !self.kind.is_classic() => self.heartbeat(0),
@@ -254,6 +261,9 @@ impl Member {
             "a join is fenced"
         );
         self.give_up();
+        if self.kind == Kind::StaticCooperative {
+            self.reported = (Vec::new(), -1);
+        }
         if error == ErrorCode::UNKNOWN_MEMBER_ID && self.kind.is_classic() {
             self.id = Str::new();
         }
@@ -270,14 +280,6 @@ impl Member {
         (self.epoch, self.owned, self.assigned) = (0, Vec::new(), Vec::new());
     }
 
-    fn instance_id(&self) -> Option<Str> {
-        matches!(
-            self.kind,
-            Kind::StaticClassic | Kind::StaticCooperative | Kind::StaticConsumer
-        )
-        .then(|| Str::from_static("i"))
-    }
-
     fn heartbeat(&self, member_epoch: i32) -> Request {
         let is_full = member_epoch == 0 || self.is_unsure;
         let owned = self.owned.iter().map(|it| TopicPartitions {
@@ -288,7 +290,7 @@ impl Member {
             group_id: GROUP.clone(),
             member_id: self.id.clone(),
             member_epoch,
-            instance_id: self.instance_id(),
+            instance_id: self.instance_id.clone(),
             rebalance_timeout_ms: if is_full { REBALANCE_MS } else { -1 },
             subscribed_topic_names: is_full.then(|| vec![TOPIC.clone()]),
             topic_partitions: Some(owned.collect()),

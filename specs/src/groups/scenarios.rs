@@ -24,6 +24,8 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["GRP-09", "GRP-10"]),
         Scenario::new("m7-cooperative", model(&[Cooperative; 2], &[(1, Start), (1, Evict)]))
             .kills(&["GRP-24"]),
+        Scenario::new("m7-absent", model(&[StaticCooperative, Cooperative], &[(1, Start), (1, Timeout)]))
+            .kills(&["GRP-absent-owner"]),
         Scenario::new("m8-churn", model(&[Consumer; 3], &[(2, Start), (1, Leave), (1, LostAnswer)]))
             .kills(&["GRP-01", "GRP-13", "GRP-14", "GRP-31/b"]),
         Scenario::new("m8-zombies", model(&[Consumer; 3], &[(2, Start), (1, Evict), (1, FailOver)])),
@@ -31,8 +33,8 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m8-static", model(&[StaticConsumer, Consumer, StaticConsumer], &[(2, Start), (1, Leave), (1, LostAnswer)]))
             .kills(&["GRP-09/b"]),
         Scenario::new("m8-migration", model(&[Classic, Consumer, Classic], &[(2, Start), (1, Leave)])),
-        Scenario::new("m8-absent", model(&[StaticCooperative, Cooperative, Consumer], &[(2, Start), (1, FailOver), (1, Timeout)]))
-            .kills(&["GRP-absent-upgrade"]),
+        Scenario::new("m8-absent", model(&[StaticCooperative, StaticCooperative, Consumer], &[(2, Start), (1, Timeout)]))
+            .kills(&["GRP-absent-upgrade", "GRP-revoked-upgrade"]),
         Scenario::new("m8-walks", model(&[Classic, Consumer, StaticClassic, StaticConsumer], EVERYTHING)).by_walks(100),
         Scenario::new("m9-offsets", Offsets { steps: 7 })
             .kills(&["GRP-07", "GRP-15", "GRP-16", "GRP-17", "TXN-41"]),

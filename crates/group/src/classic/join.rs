@@ -131,9 +131,27 @@ impl ClassicGroup {
         {
             sometimes!(Common: "a join comes from an unknown or fenced member");
             refuse(turn, error);
+        } else if self.has_lost_partitions(member_id, &protocols) {
+            sometimes!(Rare: "an absent member returns with partitions that it has lost");
+            // The client gives up its partitions without a commit. Then it returns with its instance id.
+            refuse(turn, ErrorCode::UNKNOWN_MEMBER_ID);
         } else {
             self.join_existing_member(turn, join, protocols);
         }
+    }
+
+    /// Whether a static member has missed a generation, whose leader did not know what it owns. Another
+    /// member may own these partitions, and with the next generation both could commit for them.
+    fn has_lost_partitions(&self, member_id: &Str, protocols: &[MemberProtocol]) -> bool {
+        let member = &self.members[member_id];
+        let claims_more = |it: &MemberProtocol| {
+            claims_unassigned(&it.metadata, std::iter::once(&member.assignment))
+        };
+        member.is_absent
+            && self.protocol_type.as_deref() == Some(CONSUMER)
+            && !member.matches(protocols)
+            && protocols.iter().any(claims_more)
+            && !types::mutant!("GRP-absent-owner")
     }
 
     /// Whether `group.max.size` allows the member.

@@ -49,6 +49,12 @@ impl Draft<'_, Consumer> {
             // A removed member must learn that it has lost its partitions, before it gets an epoch
             // with which it could commit for them.
             self.identify(caller)?;
+            // So must a static member that was absent at the upgrade. It keeps its place.
+            let was_absent =
+                caller.instance_id.is_some() && self.group.current(member_id).epoch == JOIN_EPOCH;
+            if was_absent && !owned.is_empty() {
+                return refuse(ErrorCode::UNKNOWN_MEMBER_ID, "");
+            }
         }
         sometimes!(Uncommon: "a classic member joins a consumer group");
         let old = self.join(caller, true)?;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::{ConsumerProtocolAssignment, Str};
+use protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, Str};
 use state_machine::With;
 use types::{ErrorCode, mutant, sometimes};
 
@@ -50,13 +50,8 @@ impl Draft<'_, Consumer> {
             .groups
             .get(group_id)
             .and_then(|it| it.metadata.as_ref());
-        let assignments: BTreeMap<_, _> = (logged.into_iter().flat_map(|it| &it.members))
-            .map(|it| {
-                (
-                    it.group_instance_id.as_ref().unwrap_or(&it.member_id),
-                    &it.assignment,
-                )
-            })
+        let logged_members: BTreeMap<_, _> = (logged.into_iter().flat_map(|it| &it.members))
+            .map(|it| (it.group_instance_id.as_ref().unwrap_or(&it.member_id), it))
             .collect();
         let protocol = logged.and_then(|it| it.protocol.as_deref());
         let is_custom = protocol.is_some_and(|it| !PLAIN_ASSIGNORS.contains(&it));
@@ -66,13 +61,12 @@ impl Draft<'_, Consumer> {
         let mut claims = Vec::new();
         for old in classic.members() {
             let id = &old.member_id;
-            let bytes = assignments
-                .get(old.group_instance_id.as_ref().unwrap_or(id))
-                .filter(|it| !it.is_empty());
+            let logged = logged_members.get(old.group_instance_id.as_ref().unwrap_or(id));
+            let bytes = logged.map(|it| &it.assignment).filter(|it| !it.is_empty());
             let assignment = bytes.map_or(Some(ConsumerProtocolAssignment::default()), |it| {
                 embedded(it)
             });
-            let (Some((member, claimed)), Some(assignment)) = (convert(image, old), assignment)
+            let (Some((member, mut claimed)), Some(assignment)) = (convert(image, old), assignment)
             else {
                 return cannot("a subscription or an assignment is malformed");
             };
@@ -102,6 +96,16 @@ impl Draft<'_, Consumer> {
             };
             self.write(Change::Current(id.clone(), Some(Arc::new(current))));
             self.keep_alive(id, Rebalance::Done);
+            // It may have given up partitions since, but its generation could still commit for them.
+            let before = logged.and_then(|it| embedded(&it.subscription));
+            if let Some(ConsumerProtocolSubscription {
+                owned_partitions, ..
+            }) = before
+                && !mutant!("GRP-revoked-upgrade")
+            {
+                let topics = owned_partitions.iter();
+                claimed.extend(by_id(image, topics.map(|it| (&it.topic, &it.partitions))));
+            }
             claims.push((id, claimed));
         }
         // Between the two rounds of a cooperative rebalance, a member owns more than it is assigned.
