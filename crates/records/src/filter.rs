@@ -46,6 +46,16 @@ pub fn retain(
 pub fn retain_records(
     records: &RecordIter,
     delete_horizon: Option<TimestampMs>,
+    keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
+) -> Result<Filtered, BatchError> {
+    let has_horizon = records.header().attributes.has_delete_horizon() && !mutant!("CMP-05");
+    retain_with_horizon(records, delete_horizon.filter(|_| !has_horizon), keep)
+}
+
+/// [`retain_records`], but `delete_horizon` also replaces an existing horizon.
+pub fn retain_with_horizon(
+    records: &RecordIter,
+    delete_horizon: Option<TimestampMs>,
     mut keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
 ) -> Result<Filtered, BatchError> {
     let header = records.header();
@@ -67,8 +77,7 @@ pub fn retain_records(
     if kept == 0 {
         return Ok(Filtered::Empty);
     }
-    let has_horizon = header.attributes.has_delete_horizon() && !mutant!("CMP-05");
-    let new_horizon = delete_horizon.filter(|_| needs_horizon && !has_horizon);
+    let new_horizon = delete_horizon.filter(|_| needs_horizon);
     if kept == stays.len() && new_horizon.is_none() {
         return Ok(Filtered::Unchanged);
     }

@@ -192,6 +192,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "logs of new topics count as logs without a topic"),
     bug("STO-48", "storage", &["L6", "R10", "R20"], "storage",
         "log-state is written before the log that it describes"),
+    bug("CMP-copied-horizon", "storage", &["X3"], "specs",
+        "a replica drops a value together with its tombstone, whose horizon it has copied from the leader"),
     bug("STO-checkpoint", "storage", &["L6", "L11", "V1", "L9"], "storage",
         "a checkpoint is written before its batches are durable"),
     bug("STO-checkpoint/b", "storage", &["L6", "V1"], "storage",

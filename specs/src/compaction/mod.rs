@@ -30,6 +30,8 @@ enum Event {
     PutOther,
     /// A tombstone for the first key.
     Delete,
+    /// The same, copied from a leader that has compacted it long ago.
+    CopyDelete,
     /// A record from before the topic was compacted.
     Keyless,
     /// A value for the first key, in a transaction.
@@ -75,6 +77,8 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
             .kills(&["STO-30"]),
         Scenario::new("m12-follower", model(true, 1, &[(1, Put), (1, Delete), (1, PutOther), (2, Clean), (1, Leave)]))
             .kills(&["CMP-10"]),
+        Scenario::new("m12-copied", model(true, 2, &[(1, Put), (1, CopyDelete), (1, PutOther), (3, Clean), (1, Crash)]))
+            .kills(&["CMP-copied-horizon"]),
         Scenario::new("m12-walks", model(true, 1, MIXED)).by_walks(150),
         Scenario::new("m12-full", model(true, 1, FULL)).by_walks(100),
     ]

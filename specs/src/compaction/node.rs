@@ -106,23 +106,25 @@ impl Node {
         is_fully_replicated: bool,
     ) -> Option<Pass<MemDisk>> {
         self.flush();
-        self.log.start_compaction(CompactionOrder {
-            config: CompactionConfig {
-                dirty_ratio_min: 0.0,
-                lag_ms_min: 0,
-                lag_ms_max: i64::MAX,
-                delete_retention_ms: retention,
-            },
-            now: Wall(time),
-            stable,
-            is_fully_replicated,
-            producers: self.state.producers.clone(),
-            key_bytes_max: 4096,
-            key_load: 0.9,
-            secret: [1, 2],
-            piece_bytes: 4096,
-            unpacked_max: 4096,
-        })
+        self.log
+            .start_compaction(CompactionOrder {
+                config: CompactionConfig {
+                    dirty_ratio_min: 0.0,
+                    lag_ms_min: 0,
+                    lag_ms_max: i64::MAX,
+                    delete_retention_ms: retention,
+                },
+                now: Wall(time),
+                stable,
+                is_fully_replicated,
+                producers: self.state.producers.clone(),
+                key_bytes_max: 4096,
+                key_load: 0.9,
+                secret: [1, 2],
+                piece_bytes: 4096,
+                unpacked_max: 4096,
+            })
+            .map(Pass::among_replicas)
     }
 
     pub fn replace(&mut self, replacement: Replacement<MemDisk>) {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use records::control::end_transaction_batch;
-use records::{BatchBuilder, Codec, EndTransactionMarker, TransactionResult};
+use records::filter::{Filtered, retain};
+use records::{BatchBuilder, Batches, Codec, EndTransactionMarker, TransactionResult};
 use storage::compaction::Pass;
 use types::{NextOffset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
@@ -42,7 +43,7 @@ struct Written {
 impl Written {
     fn key(&self) -> Option<&'static [u8]> {
         match self.event {
-            Event::Put | Event::Delete | Event::Transact => Some(KEYS[0]),
+            Event::Put | Event::Delete | Event::CopyDelete | Event::Transact => Some(KEYS[0]),
             Event::PutOther => Some(KEYS[1]),
             _ => None,
         }
@@ -52,8 +53,12 @@ impl Written {
         matches!(self.event, Event::Commit | Event::Abort)
     }
 
+    fn is_tombstone(&self) -> bool {
+        matches!(self.event, Event::Delete | Event::CopyDelete)
+    }
+
     fn value(&self) -> Option<Bytes> {
-        (self.event != Event::Delete).then(|| self.offset.to_string().into())
+        (!self.is_tombstone()).then(|| self.offset.to_string().into())
     }
 
     fn batch(&self) -> Bytes {
@@ -75,7 +80,19 @@ impl Written {
             _ => plain,
         };
         builder.append(time, self.key(), self.value().as_deref(), &[]);
-        builder.build()
+        if self.event != Event::CopyDelete {
+            return builder.build();
+        }
+        let batch = Batches::new(builder.build()).flatten().next();
+        match retain(
+            &batch.expect("it was just built"),
+            Some(time),
+            4096,
+            |_, _| true,
+        ) {
+            Ok(Filtered::Rebuilt(with_horizon)) => with_horizon,
+            other => unreachable!("a tombstone gets a horizon: {other:?}"),
+        }
     }
 }
 
@@ -119,9 +136,12 @@ impl World {
                 }
                 self.write(event);
             }
-            Event::Put | Event::PutOther | Event::Delete | Event::Keyless | Event::Transact => {
-                self.write(event)
-            }
+            Event::Put
+            | Event::PutOther
+            | Event::Delete
+            | Event::CopyDelete
+            | Event::Keyless
+            | Event::Transact => self.write(event),
             _ if self.written.is_empty() => return None,
             Event::Clean => {
                 self.node.roll();
@@ -275,7 +295,7 @@ impl World {
         }
         broken.unless(self.has_all_values(is_kept), LATEST);
         broken.unless(self.has_all_values(follower_has), FOLLOWER);
-        for it in self.latest(|_| true).filter(|it| it.event == Event::Delete) {
+        for it in self.latest(|_| true).filter(|it| it.is_tombstone()) {
             broken.unless(is_kept(it) != it.has_expired, TOMBSTONES);
         }
         let transactional = || self.written.iter().filter(|it| it.event == Event::Transact);

@@ -240,6 +240,10 @@ impl<E: Env> Partition<E> {
             piece_bytes,
             unpacked_max: work.config.decompressed_bytes_max,
         })?;
+        let pass = match self.registration.replicas.len() {
+            ..=1 => pass,
+            _ => pass.among_replicas(),
+        };
         let (wanted, is_wanted) = watch::channel(());
         self.compaction = Some(wanted);
         let pace = PassPace::new(work.env.clone(), place, is_wanted);

@@ -10,6 +10,8 @@
 //! tombstone in the batch, or found a marker without its transaction. It is written into the batch.
 //! A consumer that reads the whole log within this time sees all deletions. While a replica is out
 //! of sync nothing expires, because it would keep the deleted value, or the open transaction, for ever.
+//! A replica can copy a tombstone with its leader's horizon, while it still has the deleted value. So its
+//! own first pass over that tombstone sets a new horizon.
 //!
 //! Batches without records are deleted, with three exceptions. The last batch of a producer stays,
 //! because a restart reads the producer's sequence number from it. The last batch of the pass
@@ -22,7 +24,7 @@
 
 use bytes::Bytes;
 use partition::ProducerState;
-use records::filter::{Filtered, emptied, retain_records};
+use records::filter::{Filtered, emptied, retain_records, retain_with_horizon};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
 
@@ -48,6 +50,8 @@ pub struct Filter {
     /// The pass has left records that it could not read.
     pub(crate) has_skipped: bool,
     pub(crate) is_fully_replicated: bool,
+    /// The horizons from this offset on can be those of another replica.
+    pub(crate) copied_from: Option<Offset>,
     pub(crate) now: TimestampMs,
     pub(crate) delete_retention_ms: i64,
     /// The largest decompressed size of a batch.
@@ -75,6 +79,7 @@ impl Filter {
             epoch: LeaderEpoch(0),
             has_skipped: false,
             is_fully_replicated: order.is_fully_replicated,
+            copied_from: None,
             now: TimestampMs(order.now.0),
             delete_retention_ms: order.config.delete_retention_ms,
             unpacked_max: order.unpacked_max,
@@ -151,7 +156,9 @@ impl Filter {
                 sometimes!(Common: "compaction removes an aborted batch");
                 Some(Filtered::Empty)
             } else {
-                let is_past_horizon = self.is_past_horizon(header) && !self.has_skipped;
+                let is_past_horizon = self.is_past_horizon(header)
+                    && !self.has_skipped
+                    && !self.may_be_copied(header);
                 self.retain(batch, |offset, key, record| {
                     sometimes!(Common: "compaction meets a tombstone past its horizon"
                         if record.value.is_none() && is_past_horizon);
@@ -179,6 +186,17 @@ impl Filter {
         }
     }
 
+    /// Whether the batch has tombstones whose horizon may not count for this log.
+    fn may_be_copied(&self, header: &BatchHeader) -> bool {
+        let may_be_copied = self
+            .copied_from
+            .is_some_and(|it| it <= header.last_offset())
+            && header.attributes.has_delete_horizon()
+            && !header.attributes.is_control();
+        sometimes!(Rare: "compaction meets a tombstone with the horizon of another pass" if may_be_copied);
+        may_be_copied && !mutant!("CMP-copied-horizon")
+    }
+
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
         if !self.is_fully_replicated && !mutant!("CMP-10") {
             return false;
@@ -202,10 +220,14 @@ impl Filter {
         let is_mapped = batch.header().last_offset() < self.mapped;
         let kept = batch.records(self.unpacked_max).and_then(|records| {
             let mut keys = BatchKeys::new(&records);
-            retain_records(&records, is_mapped.then_some(horizon), |offset, record| {
+            let keep = |offset, record: &RecordView<'_>| {
                 let (_, key) = keys.next(&self.keys).expect("both read the same records");
                 keep(offset, key, record)
-            })
+            };
+            match self.may_be_copied(batch.header()) {
+                true => retain_with_horizon(&records, is_mapped.then_some(horizon), keep),
+                false => retain_records(&records, is_mapped.then_some(horizon), keep),
+            }
         });
         kept.inspect_err(|error| {
             let offset = batch.header().base_offset.0;

@@ -124,6 +124,14 @@ impl<D: Disk> Pass<D> {
         Ok(None)
     }
 
+    /// Says that the dirty part can have batches that another replica has compacted. Their tombstones
+    /// then stay for the whole `delete.retention.ms` after this pass.
+    #[must_use]
+    pub fn among_replicas(mut self) -> Pass<D> {
+        self.rewriter().filter.copied_from = Some(self.from);
+        self
+    }
+
     /// Where the dirty part starts after this pass.
     #[must_use]
     pub fn compacted(&self) -> Offset {
