@@ -106,8 +106,7 @@ impl<E: Env> Quorum<E> {
             if self.network.warning.rings(now.mono) {
                 tracing::error!(target: LOGGER, event = "other_cluster", its_cluster = ?asked.cluster_id,
                     "a node of another cluster takes this node for a controller; if this node has lost \
-                     its disk, move its directory aside and start it with --join; if the other \
-                         node is a removed voter, restart this node");
+                     its disk, move its directory aside and start it with --join");
             }
             let _ = reply.send(Err(ErrorCode::INCONSISTENT_CLUSTER_ID));
             return;
