@@ -94,7 +94,7 @@ fn judge_removal(
         let enough =
             new.replicas.iter().filter(is_in_sync).count() >= min_isr.min(new.replicas.len());
         let is_reordered =
-            !old.is_reassigning() && old.replicas.iter().all(|id| new.replicas.contains(id));
+            old.replicas.iter().all(|id| new.replicas.contains(id));
         let holds = new
             .replicas
             .iter()
