@@ -205,7 +205,11 @@ impl StepObserver for Steps {
 
     fn controller_stepped(&self, step: Step<'_, Controller>) {
         let (mut cores, inner) = (self.cores(), &mut *self.history.lock());
+        // These checks know only one process, so they go on while a scenario founds a second cluster.
+        let was_suspended = inner.judge.is_suspended;
+        inner.judge.is_suspended &= inner.scenario.is_none();
         cores.controller.stepped(&step, &mut inner.judge);
+        inner.judge.is_suspended = was_suspended;
         inner.removed.extend(cores.controller.removed.drain(..));
     }
 

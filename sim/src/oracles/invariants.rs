@@ -286,7 +286,7 @@ pub const INVARIANTS: &[Invariant] = &[
     invariant("SH15", "last-delivery-alone",
         "With a delivery limit above 2, the last delivery of a record is the only one in its response."),
     invariant("SH16", "lock-ends",
-        "A member cannot acknowledge a record after the time of its lock. This is judged if nothing delays messages."),
+        "A member cannot acknowledge a record after the time of its lock. This is judged if no fault disturbs a clock."),
     invariant("A1", "nothing-forbidden",
         "No principal logs in, reads, writes or changes anything against the passwords and rules that its node must know."),
     invariant("A2", "nothing-withheld",

@@ -30,7 +30,6 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("CON-12", Unmasked("a follower fetches, and so truncates, only when its whole log is durable. K23 already refuses the early fetch, as for CON-39")),
     ("CON-32", Unmasked("the quorum task drops a copied snapshot that the log has passed")),
     ("CON-51", Unmasked("an assertion repeats the rule")),
-    ("CTL-01", Harmless("the broker registers again; it costs time only")),
     ("CTL-05", Harmless("the broker is fenced until its next heartbeat; it costs time only")),
     ("CTL-06", Unmasked("a replica gets a new setting without the unchanged state of its partition")),
     ("CTL-08", Harmless("the client asks again; it costs time only")),

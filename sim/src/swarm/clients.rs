@@ -111,6 +111,8 @@ fn topic(rng: &mut ChaCha8Rng, index: usize, size: Size) -> Topic {
             // Retention reaches segments that are not committed yet.
             set("retention.bytes", text(1));
             set("segment.ms", text(200));
+        } else if bytes.is_multiple_of(2) {
+            set("retention.ms", text(bytes / 10));
         }
     }
     if rng.chance(150_000) {

@@ -86,6 +86,12 @@ pub async fn run(client: Client, spec: Admin, incarnation: u64) {
             0..4 => {
                 let name = format!("{}-{incarnation}-{number}", client.name);
                 let partitions = 1 + dice.index(3);
+                if number.is_multiple_of(5) {
+                    let trial = [NewTopic::new(name.as_str())];
+                    if let Err(error) = admin.create_topics(&trial, true).await {
+                        client.judge(&error);
+                    }
+                }
                 mine.extend(create(&client, &mut admin, name, partitions).await);
             }
             4 => {

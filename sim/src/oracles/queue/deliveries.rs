@@ -274,33 +274,25 @@ impl Queue {
         now < delivery.locked + at_least(self.rules.lock_ms)
     }
 
-    /// An acknowledgement that is sent well after the end of its lock fails.
-    fn judge_late_answer(&self, held: &[&Delivery], answer: Answer, judge: &mut Judge) {
-        for delivery in held {
-            let all = self
-                .tasks
-                .get(&delivery.place)
-                .into_iter()
-                .flat_map(|it| &it.said);
-            let own = Vec::from_iter(all.filter(|it| it.about.received == delivery.received));
-            // A fetch without an answer may have given the member a new lock.
-            let mut lost = self.unanswered.values();
-            let may_be_new = lost.any(|it| {
-                it.partitions.contains(&delivery.place.0)
-                    && own.iter().all(|said| it.sent < said.sent)
-            });
-            if let [said] = own[..]
-                && said.sent > delivery.received + at_most(self.rules.lock_ms)
-                && !may_be_new
-            {
-                judge.check("SH16", answer != Answer::Done, || {
-                    format!(
-                        "{said:?} succeeds after its lock of {} ms",
-                        self.rules.lock_ms
-                    )
-                });
-            }
-        }
+    /// An acknowledgement that is sent well after the end of its lock fails, unless the group has passed the record.
+    fn judge_late_answer(&self, delivery: &Delivery, answer: Answer, judge: &mut Judge) {
+        let Some(task) = self.tasks.get(&delivery.place) else { return };
+        let is_own = |it: &&Said| it.about.received == delivery.received;
+        let is_late = |it: &&Said| it.sent > delivery.received + at_most(self.rules.lock_ms);
+        // The first acknowledgement can be a renewal.
+        let Some(said) = task.said.iter().find(is_own).filter(is_late) else { return };
+        let lost = || (self.unanswered.values()).filter(|it| it.partitions.contains(&delivery.place.0));
+        let later = task.deliveries.iter().filter(|it| it.received > delivery.received);
+        let count_max = delivery.count as usize + later.count() + lost().count();
+        let may_be_passed = task.said.iter().any(|it| !is_own(&it) && it.verdict != Verdict::Release)
+            || count_max >= self.rules.delivery_limit as usize
+            || self.may_be_compacted(delivery.place);
+        // An earlier fetch of the same member can still get the record.
+        let may_hold_again = lost().any(|it| it.sent <= delivery.asked);
+        let _about = about_task(delivery.place);
+        judge.check("SH16", answer != Answer::Done || may_be_passed || may_hold_again, || {
+            format!("{said:?} succeeds after its lock of {} ms", self.rules.lock_ms)
+        });
     }
 
     /// The leader of `term` has answered the last acknowledgements about `held`, which are of one partition.
@@ -331,8 +323,8 @@ impl Queue {
                 format!("at {now} a member has already lost {held:?}")
             });
         }
-        if only_time_ends && self.rules.is_prompt {
-            self.judge_late_answer(held, answer, judge);
+        for delivery in held.iter().filter(|_| only_time_ends && self.has_steady_clocks) {
+            self.judge_late_answer(delivery, answer, judge);
         }
         for delivery in held {
             let said = &mut self.tasks.entry(delivery.place).or_default().said;

@@ -46,6 +46,8 @@ pub struct Rules {
 pub struct Queue {
     /// The settings.
     pub rules: Rules,
+    /// Whether no fault stops a clock, or changes its rate.
+    pub(crate) has_steady_clocks: bool,
     /// Rises when a reset of the group begins, and when it ends. So it is odd during a reset.
     generation: u32,
     /// The index is the number in the value of the record.

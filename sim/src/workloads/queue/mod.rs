@@ -177,6 +177,7 @@ pub async fn run(client: &Client, role: Role) {
         compacts: spec.compacts,
         is_prompt: is_prompt(&client.scenario),
     };
+    client.history.lock().queue.has_steady_clocks = !client.scenario.plans(disturbs_a_clock);
     let actor = Actor {
         client,
         spec,
@@ -207,6 +208,15 @@ pub async fn run(client: &Client, role: Role) {
 
 fn is_sleep(planned: &Planned) -> bool {
     *planned == Queue::sleep(planned.at_ms)
+}
+
+fn disturbs_a_clock(fault: &Fault) -> bool {
+    match fault {
+        Fault::Ambush(it) => it.fault.as_deref().is_some_and(disturbs_a_clock),
+        Fault::Pause(it) => !it.clock_goes_on,
+        Fault::ClockRate(_) => true,
+        _ => false,
+    }
 }
 
 /// See [`Rules::is_prompt`].
