@@ -348,10 +348,6 @@ impl<M: StateMachine, W> Runtime<M, W> {
                     return self.drop_core(Phase::Failed { retry_at });
                 }
             }
-        } else if mutant!("GRP-21") {
-            for (ticket, response) in decision.replies.drain(..) {
-                (self.parked).push_front((NextOffset(0), now.mono, ticket, response));
-            }
         }
         if let Phase::Active(active) = &self.phase {
             host.observe(Step::Decided {
@@ -360,6 +356,11 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 now,
                 decision: &decision,
             });
+        }
+        if decision.records.is_empty() && mutant!("GRP-21") {
+            for (ticket, response) in decision.replies.drain(..) {
+                (self.parked).push_front((NextOffset(0), now.mono, ticket, response));
+            }
         }
         for (ticket, response) in decision.replies {
             self.parked.push_back((end, now.mono, ticket, response));

@@ -32,7 +32,7 @@ pub(super) const BUGS: &[Mutant] = &[
         "a follower claims records that it has not synced"),
     bug("OTT-j", "broker", &["V5"], "broker",
         "ListGroups fails unless the node coordinates all groups"),
-    bug("OTT-k", "controller", &["V5"], "controller",
+    bug("OTT-k", "controller", &["V5", "C16"], "controller",
         "the offsets topic always gets one replica"),
     bug("OTT-l", "shard", &["V5"], "broker",
         "below min ISR, each refused write loads the coordinator again"),

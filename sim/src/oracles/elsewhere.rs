@@ -88,7 +88,9 @@ const GUARANTEES: &[(&str, &str)] = &[
     ("Clients continue when one node fails", "V5 C14 C18 R23"),
 ];
 
-const FAMILIES: [&str; 14] = ["L", "R", "K", "C", "P", "T", "G", "SH", "X", "TS", "Q", "W", "V", "O"];
+const FAMILIES: [&str; 14] = [
+    "L", "R", "K", "C", "P", "T", "G", "SH", "X", "TS", "Q", "W", "V", "O",
+];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -115,7 +117,9 @@ fn walk(path: &Path, each: &mut dyn FnMut(&Path, &str)) {
 fn each_invariant_is_in_one_list_and_has_a_check() {
     let mut sources = String::new();
     walk(&root().join("sim/src"), &mut |path, text| {
-        let is_list = ["invariants.rs", "elsewhere.rs"].iter().any(|it| path.ends_with(it));
+        let is_list = ["invariants.rs", "elsewhere.rs"]
+            .iter()
+            .any(|it| path.ends_with(it));
         if !is_list && !path.iter().any(|it| it == "mutants") {
             sources.push_str(text);
         }
@@ -123,7 +127,11 @@ fn each_invariant_is_in_one_list_and_has_a_check() {
     let mut ids = BTreeSet::new();
     for it in INVARIANTS.iter().filter(|it| it.id != super::NO_PANIC) {
         assert!(ids.insert(it.id), "{} is listed twice", it.id);
-        assert!(sources.contains(&format!("\"{}\"", it.id)), "nothing checks {}", it.id);
+        assert!(
+            sources.contains(&format!("\"{}\"", it.id)),
+            "nothing checks {}",
+            it.id
+        );
     }
     for (id, stand_ins, why) in ELSEWHERE {
         assert!(ids.insert(id), "{id} has an oracle");
@@ -141,10 +149,15 @@ fn each_cited_id_is_known() {
     for dir in crates.chain(["sim/src", "specs", "docs/internals"].map(String::from)) {
         walk(&root().join(dir), &mut |path, text| {
             let is_prose = path.extension() == Some("md".as_ref());
-            let lines = text.lines().filter(|it| is_prose || it.contains("// ") || it.contains("//!") || it.contains(": &str = "));
-            for word in lines.flat_map(|it| it.split(|c: char| !c.is_ascii_alphanumeric() && c != '-')) {
+            let lines = text.lines().filter(|it| {
+                is_prose || it.contains("// ") || it.contains("//!") || it.contains(": &str = ")
+            });
+            for word in
+                lines.flat_map(|it| it.split(|c: char| !c.is_ascii_alphanumeric() && c != '-'))
+            {
                 let family = word.trim_end_matches(|c: char| c.is_ascii_digit());
-                let is_id = FAMILIES.contains(&family) && (1..=2).contains(&(word.len() - family.len()));
+                let is_id =
+                    FAMILIES.contains(&family) && (1..=2).contains(&(word.len() - family.len()));
                 if is_id && name_of(word) == "unknown" && ELSEWHERE.iter().all(|it| it.0 != word) {
                     unknown.insert(format!("{word} in {}", path.display()));
                 }
@@ -157,7 +170,9 @@ fn each_cited_id_is_known() {
 #[test]
 fn each_guarantee_has_its_invariants() {
     let page = std::fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
-    let bold = page.lines().filter_map(|it| it.strip_prefix("| **")?.split("**").next());
+    let bold = page
+        .lines()
+        .filter_map(|it| it.strip_prefix("| **")?.split("**").next());
     let stated = Vec::from_iter(bold.map(|it| it.trim_end_matches(['.', ','])));
     assert_eq!(stated, Vec::from_iter(GUARANTEES.iter().map(|it| it.0)));
     GUARANTEES.iter().for_each(|(_, ids)| assert_checked(ids));

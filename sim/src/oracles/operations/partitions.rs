@@ -93,8 +93,7 @@ fn judge_removal(
             |id: &&BrokerId| !old.replicas.contains(id) || old.adding_replicas.contains(id);
         let enough =
             new.replicas.iter().filter(is_in_sync).count() >= min_isr.min(new.replicas.len());
-        let is_reordered =
-            old.replicas.iter().all(|id| new.replicas.contains(id));
+        let is_reordered = old.replicas.iter().all(|id| new.replicas.contains(id));
         let holds = new
             .replicas
             .iter()

@@ -276,23 +276,41 @@ impl Queue {
 
     /// An acknowledgement that is sent well after the end of its lock fails, unless the group has passed the record.
     fn judge_late_answer(&self, delivery: &Delivery, answer: Answer, judge: &mut Judge) {
-        let Some(task) = self.tasks.get(&delivery.place) else { return };
+        let Some(task) = self.tasks.get(&delivery.place) else {
+            return;
+        };
         let is_own = |it: &&Said| it.about.received == delivery.received;
         let is_late = |it: &&Said| it.sent > delivery.received + at_most(self.rules.lock_ms);
         // The first acknowledgement can be a renewal.
-        let Some(said) = task.said.iter().find(is_own).filter(is_late) else { return };
-        let lost = || (self.unanswered.values()).filter(|it| it.partitions.contains(&delivery.place.0));
-        let later = task.deliveries.iter().filter(|it| it.received > delivery.received);
+        let Some(said) = task.said.iter().find(is_own).filter(is_late) else {
+            return;
+        };
+        let lost =
+            || (self.unanswered.values()).filter(|it| it.partitions.contains(&delivery.place.0));
+        let later = task
+            .deliveries
+            .iter()
+            .filter(|it| it.received > delivery.received);
         let count_max = delivery.count as usize + later.count() + lost().count();
-        let may_be_passed = task.said.iter().any(|it| !is_own(&it) && it.verdict != Verdict::Release)
+        let may_be_passed = task
+            .said
+            .iter()
+            .any(|it| !is_own(&it) && it.verdict != Verdict::Release)
             || count_max >= self.rules.delivery_limit as usize
             || self.may_be_compacted(delivery.place);
         // An earlier fetch of the same member can still get the record.
         let may_hold_again = lost().any(|it| it.sent <= delivery.asked);
         let _about = about_task(delivery.place);
-        judge.check("SH16", answer != Answer::Done || may_be_passed || may_hold_again, || {
-            format!("{said:?} succeeds after its lock of {} ms", self.rules.lock_ms)
-        });
+        judge.check(
+            "SH16",
+            answer != Answer::Done || may_be_passed || may_hold_again,
+            || {
+                format!(
+                    "{said:?} succeeds after its lock of {} ms",
+                    self.rules.lock_ms
+                )
+            },
+        );
     }
 
     /// The leader of `term` has answered the last acknowledgements about `held`, which are of one partition.
@@ -323,7 +341,10 @@ impl Queue {
                 format!("at {now} a member has already lost {held:?}")
             });
         }
-        for delivery in held.iter().filter(|_| only_time_ends && self.has_steady_clocks) {
+        for delivery in held
+            .iter()
+            .filter(|_| only_time_ends && self.has_steady_clocks)
+        {
             self.judge_late_answer(delivery, answer, judge);
         }
         for delivery in held {
