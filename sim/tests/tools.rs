@@ -94,6 +94,7 @@ fn a_failure_is_shrunk_to_its_fault_and_shown() {
     let dir = directory("shrink");
     let report = sim(&dir, "shrink failing.toml -o out/small.toml --runs 8", 0);
     assert!(report.contains("shrunk: 4 -> 1 faults"), "{report}");
+    assert!(report.contains("The history of health:\n"), "{report}");
     let small = Scenario::from_toml(&read(&dir, "out/small.toml")).unwrap();
     assert_eq!(small.faults[0].fault.name(), "lose-node");
     assert!(read(&dir, "out/small.html").starts_with("<!doctype html>"));

@@ -68,6 +68,12 @@ const FAILING = {
     const story = (await rows()).join("\n");
     assert.match(story, /is cut off from other nodes for 1800 ms[^]*node-3 is killed[^]*node-2 is gone for good/);
   },
+  async "the history has at most twenty lines, and fits on the first screen"() {
+    assert.match(await page.textContent("#caption"), /^The history of health/);
+    assert.ok((await count()) < 20);
+    assert.match((await rows()).join("\n"), /^node-\d appends offsets? .* to metadata: \w+ \(broker \d/m);
+    assert.ok(await page.$eval("#list", (list) => list.scrollHeight <= list.clientHeight));
+  },
   async "keys go from fault to fault, and the logs follow"() {
     await page.selectOption("#partition", "load-0-0");
     await page.focus("#list");

@@ -22,7 +22,10 @@ function sentence(event) {
 }
 
 /** The sentence of a step in the history, which says more than its event. */
-const told = (event) => (event.told ? [h("b", {}, nameOf(event.machine)), ` ${event.told}`] : sentence(event));
+function told(event) {
+  const level = event.level && event.level !== "debug" ? `${event.level}: ` : "";
+  return event.told ? [h("b", {}, nameOf(event.machine)), ` ${level}${event.told}`] : sentence(event);
+}
 
 function showHeader() {
   const [name, about] = run.invariant ?? ["Passed", "No invariant was broken."];

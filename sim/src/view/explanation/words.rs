@@ -255,7 +255,7 @@ impl Writer<'_> {
         match Key::parse(value) {
             Some(Key::Object(key)) => format!("{}/{file}", self.recording.name_of(key.partition)),
             Some(_) => file.to_owned(),
-            None if matches!(name, "" | "path" | "object") => value.to_owned(),
+            None if matches!(name, "" | "path" | "object") => value.replace('"', ""),
             None => format!("{name}={}", short(&value.replace('"', ""))),
         }
     }
