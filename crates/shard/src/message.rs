@@ -281,6 +281,10 @@ pub struct FetchAnswer<D: env::Disk> {
     pub lacks_acknowledged: bool,
     /// Its records are being downloaded, so `remote.fetch.max.wait.ms` limits the wait.
     pub awaits_bucket: bool,
+    /// The limit of its partition. A first batch can exceed it, unless `is_limit_strict`.
+    pub(crate) bytes_max: usize,
+    /// An earlier partition with pointers has turned out to need that right.
+    pub(crate) is_limit_strict: bool,
     /// Most partitions of a fetch have none.
     pub plan: Option<Box<PlannedRead<D>>>,
     /// For a throttled follower.
@@ -435,6 +439,8 @@ impl<D: env::Disk> FetchAnswer<D> {
             rest: None,
             lacks_acknowledged: false,
             awaits_bucket: false,
+            bytes_max: usize::MAX,
+            is_limit_strict: false,
             plan: None,
             deposit: None,
         }

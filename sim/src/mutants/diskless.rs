@@ -6,7 +6,7 @@ use super::{Mutant, bug};
 pub(super) const BUGS: &[Mutant] = &[
     bug("DLS-broken-promise", "metadata", &["O3", "O4"], "specs",
         "a leader appends a pointer below the floor that it has asked for"),
-    bug("DLS-floor-before-merge", "metadata, shard", &["O3"], "specs",
+    bug("DLS-floor-before-merge", "metadata, shard", &["O3", "R8", "W2"], "specs",
         "a floor rises while older pointers wait for their merge"),
     bug("DLS-floor-stays", "shard", &["O8"], "",
         "no leader raises its floor, so shared objects stay"),
@@ -28,7 +28,7 @@ pub(super) const BUGS: &[Mutant] = &[
         "an upload with an unknown outcome counts as stored"),
     bug("DLS-reads-merged-pointers", "metadata", &["O3"], "specs",
         "a read follows a pointer whose batch is merged"),
-    bug("DLS-serves-pointers", "shard", &["O4"], "",
+    bug("DLS-serves-pointers", "shard", &["O4", "O8", "W2"], "",
         "reads expect pointers only while their topic is diskless"),
     bug("DLS-stays-down", "shard", &["V5"], "",
         "after one failed upload, the bucket counts as down for good"),

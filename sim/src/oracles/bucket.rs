@@ -215,6 +215,7 @@ impl Inner {
 
     /// Checks an event of a replica.
     pub(crate) fn check_tiered_log(&mut self, node: BrokerId, at: TopicPartition, seen: &Seen) {
+        self.forget_pointer(at, seen);
         let _about = about::partition(at);
         let Some(head) = self.catalog.image.head(at).copied() else {
             if let (Some(tiers), Seen::Appended { .. }) = (&mut self.tiers, seen) {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use env::Seen;
 use records::pointer::Pointer;
 use records::{Batch, crc32c};
 use tier::Part;
@@ -33,6 +34,19 @@ fn has_batch(object: &Bytes, pointer: &Pointer) -> bool {
 }
 
 impl Inner {
+    /// A log has taken a batch or a pointer. An only replica can use an offset twice in one epoch.
+    pub(crate) fn forget_pointer(&mut self, at: TopicPartition, seen: &Seen) {
+        if let Some(tiers) = &mut self.tiers
+            && let Seen::Appended {
+                base_offset,
+                leader_epoch,
+                ..
+            } = *seen
+        {
+            tiers.pointers.remove(&(at, base_offset, leader_epoch));
+        }
+    }
+
     /// A log has taken a pointer.
     pub(crate) fn check_pointer(&mut self, replica: &partition::Replica, pointer: &Pointer) {
         let (at, header) = (replica.partition(), &pointer.header);
@@ -40,8 +54,8 @@ impl Inner {
         let registration = topic.and_then(|it| it.partition(at.partition.0));
         // A replaced leader does not know the floor, and commits nothing.
         let is_current = registration.is_some_and(|it| it.leader_epoch == header.leader_epoch);
-        let is_checked = is_current && self.knows_heads();
-        let Some(tiers) = self.tiers.as_mut().filter(|_| replica.is_leader()) else {
+        let is_checked = is_current && replica.is_leader() && self.knows_heads();
+        let Some(tiers) = self.tiers.as_mut() else {
             return;
         };
         (tiers.pointers).insert((at, header.base_offset, header.leader_epoch), *pointer);

@@ -3,6 +3,7 @@
 pub mod admin;
 mod archivist;
 pub mod audit;
+mod bursts;
 mod compacted;
 pub mod consume;
 pub mod explorer;
@@ -53,6 +54,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     queue::WORKLOAD,
     tenants::WORKLOAD,
     archivist::WORKLOAD,
+    bursts::WORKLOAD,
 ];
 
 /// What the simulator must know of a kind of client. Its parameters are a field of [`Scenario`].

@@ -577,19 +577,7 @@ async fn send_to_leader(
     let deadline = cluster.deadline();
     let (leader, _) = cluster.leader(place, deadline).await?;
     let connection = cluster.node(client::Lane::Main, leader, deadline).await?;
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks: -1,
-        timeout_ms: 1_500,
-        topic_data: vec![TopicProduceData {
-            name: Str::from(topic.name.as_str()),
-            topic_id: topic.id,
-            partition_data: vec![PartitionProduceData {
-                index: place.partition,
-                records: Some(bytes.clone().into()),
-            }],
-        }],
-    };
+    let request = request(topic, place, bytes);
     let until = client
         .env
         .clock()
@@ -611,4 +599,21 @@ async fn send_to_leader(
             detail: "an answer to Produce without its partition".to_owned(),
         })?;
     Ok((ErrorCode(partition.error_code), partition.base_offset))
+}
+
+/// A request with one batch and `acks=all`.
+pub(super) fn request(topic: &TopicFacts, place: &Place, bytes: &Bytes) -> ProduceRequest {
+    ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: 1_500,
+        topic_data: vec![TopicProduceData {
+            name: Str::from(topic.name.as_str()),
+            topic_id: topic.id,
+            partition_data: vec![PartitionProduceData {
+                index: place.partition,
+                records: Some(bytes.clone().into()),
+            }],
+        }],
+    }
 }

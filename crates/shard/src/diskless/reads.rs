@@ -54,14 +54,16 @@ impl<E: Env> Reader<E> {
     /// Resolves the plans of a fetch, within `bytes_max` for all `answers`. They are in the order of the
     /// response, so the first with records gets a batch of any size.
     pub async fn resolve_fetch(&self, answers: &mut [FetchAnswer<E::Disk>], bytes_max: usize) {
-        let mut used = 0;
+        let (mut used, mut has_exceeded) = (0, false);
         for answer in answers {
+            answer.is_limit_strict = has_exceeded;
             if let Some(mut plan) = answer.plan.take_if(|it| it.unresolved.is_some()) {
                 if let Some(limits) = &mut plan.unresolved {
                     limits.bytes_max = limits.bytes_max.min(bytes_max.saturating_sub(used));
                     limits.min_one = used == 0;
                 }
                 self.resolve_answer(answer, plan).await;
+                has_exceeded |= answer.record_bytes() > answer.bytes_max;
             }
             used += answer.record_bytes();
         }

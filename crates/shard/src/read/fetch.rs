@@ -63,6 +63,9 @@ impl<E: Env> FetchReads<'_, E> {
             {
                 *batches = Batches::default();
             }
+            if answer.is_limit_strict && batches.bytes > answer.bytes_max {
+                *batches = Batches::default();
+            }
             self.bytes += batches.bytes;
             if let Some(deposit) = answer.deposit.take() {
                 deposit.settle(batches.bytes);

@@ -149,10 +149,11 @@ impl<E: Env> Shard<E> {
         let mut budget = fetch.budget;
         let mut answers = Vec::with_capacity(fetch.partitions.len());
         for wanted in &fetch.partitions {
-            let answer = match self.open_slot(&wanted.partition) {
+            let mut answer = match self.open_slot(&wanted.partition) {
                 Ok((partition, work)) => partition.fetch(work, &fetch, wanted, budget),
                 Err(error) => FetchAnswer::failed(wanted.index, error),
             };
+            answer.bytes_max = wanted.bytes_max;
             budget.spend(&answer);
             answers.push(answer);
         }

@@ -205,6 +205,10 @@ impl ChunkBuilder {
                 .get(..header.total_size())
                 .ok_or("a batch is cut off")?;
             records::layout::verify_crc(batch).map_err(|_| "a batch has a wrong checksum")?;
+            // Its object goes once the chunk is committed.
+            if header.attributes.is_pointer() {
+                return Err("a pointer stands in place of its batch");
+            }
             // Only the first batch can begin earlier. Compaction can have left gaps.
             let overlaps = position > 0 && header.base_offset.is_before(self.end());
             if overlaps || header.next_offset() <= self.end() {
