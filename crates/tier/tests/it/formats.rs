@@ -182,7 +182,7 @@ fn a_snapshot_with_any_wrong_bit_or_length_is_refused() {
     let bytes = snapshot::encode(&Image::new(Uuid([3; 16])));
     assert_eq!(
         snapshot::decode(bytes.clone()).unwrap().cluster_id(),
-        Uuid([3; 16])
+        Uuid([3; 16]).into()
     );
     for at in 0..bytes.len() {
         let mut other = bytes.to_vec();

@@ -48,7 +48,7 @@ impl Site {
     }
 }
 
-fn run<F: Future<Output = ()> + Send + 'static>(test: fn(Site) -> F) {
+fn run<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Site) -> F) {
     let mut world = World::new(1, Profile::calm());
     let store = objects::Bucket::new(&world, 0, BucketProfile::calm());
     let mut manifest = Manifest::default();
@@ -83,7 +83,7 @@ fn run<F: Future<Output = ()> + Send + 'static>(test: fn(Site) -> F) {
         head,
         manifest,
     });
-    let all = async move { drop(race(downloads.run(&env, || u64::MAX), test).await) };
+    let all = async move { race(downloads.run(&env, || u64::MAX), test).await; };
     world.block_on(node, all).unwrap();
 }
 
