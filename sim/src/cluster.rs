@@ -234,6 +234,16 @@ pub(crate) fn bucket_profile(world: &World, bucket: &Bucket) -> BucketProfile {
         true => BucketProfile::swarm(&mut world.stream("bucket profile", 0)),
         false => BucketProfile::calm(),
     };
+    // A run has only some hundred requests.
+    for ppm in [
+        &mut profile.damaged_read_ppm,
+        &mut profile.short_read_ppm,
+        &mut profile.stale_listing_ppm,
+        &mut profile.partial_delete_ppm,
+        &mut profile.late_write_ppm,
+    ] {
+        *ppm = (*ppm * 5).min(100_000);
+    }
     profile.latency_ns = bucket.latency_ms.max(1) * MS;
     // A write that is on its way when the faults end must arrive in time for the last sweep.
     profile.delay_ns_max = profile.delay_ns_max.min(8_000 * MS).max(profile.latency_ns);

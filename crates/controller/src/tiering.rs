@@ -10,7 +10,7 @@ use metadata::features::{OBJECTS_VERSION, supports};
 use metadata::{Delta, PartitionRegistration, names};
 use protocol::alter_partition_request::PartitionData;
 use protocol::{FeatureLevelRecord, Str};
-use types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid, mutant, sometimes};
+use types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid, sometimes};
 
 use crate::Controller;
 use crate::diskless::DISKLESS;
@@ -122,7 +122,7 @@ pub(crate) fn change_head<'a>(
     let (_, partition) = draft.find(topic_id, index)?;
     // The next leader has compared its log with the head of its election.
     let leads = (partition.leader, partition.leader_epoch.0) == (sender, asked.leader_epoch);
-    if !leads && !mutant!("OBJ-deposed-uploader") {
+    if !leads {
         sometimes!(Rare: "a replaced leader tries to change a head");
         return Err(ErrorCode::FENCED_LEADER_EPOCH);
     }

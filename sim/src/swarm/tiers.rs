@@ -2,9 +2,10 @@
 
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::faults::down;
 use super::text;
 use crate::cluster::has_full_disk;
-use crate::faults::kinds::{BucketOutage, LoseObject};
+use crate::faults::kinds::{BucketOutage, LoseObject, PowerLoss};
 use crate::faults::{Planned, Target};
 use crate::scenario::{Bucket, Scenario, TIERED};
 
@@ -29,7 +30,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     set("log.local.retention.bytes", rng.magnitude(1, 4_000) - 1);
     set("ottla.objects.chunk.bytes", rng.magnitude(300, 20_000));
     set("ottla.objects.chunk.ms", rng.magnitude(100, 1_500));
-    set("ottla.objects.cache.bytes", rng.magnitude(20_000, 1 << 20));
+    set("ottla.objects.cache.bytes", rng.magnitude(2_000, 1 << 20));
     set("ottla.objects.request.timeout.ms", rng.between(300, 1_500));
     set(
         "ottla.objects.snapshot.interval.ms",
@@ -47,17 +48,32 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
     let backoff = cluster.configs.entry("log.cleaner.backoff.ms".to_owned());
     backoff.or_insert(text(rng.magnitude(200, 2_000)));
-    for table in &mut scenario.tables {
-        table.configs.insert(TIERED.to_owned(), text(true));
+    for knob in ["chunks in a merge", "chunks in a page"] {
+        if rng.chance(400_000) {
+            scenario
+                .knobs
+                .insert(knob.to_owned(), rng.between(2, 4) as u32);
+        }
     }
     // The archivist makes the other topics tiered when they already have records.
     let switches = scenario.bucket.is_some_and(|it| it.switches);
+    for table in &mut scenario.tables {
+        if !switches || scenario.cluster.nodes.len() > 1 || rng.coin() {
+            table.configs.insert(TIERED.to_owned(), text(true));
+        }
+    }
     for (index, topic) in scenario.topics.iter_mut().enumerate() {
         if (index == 0 && !switches) || rng.coin() {
             topic.configs.insert(TIERED.to_owned(), text(true));
-            if rng.chance(200_000) && !topic.synced {
-                // The leader can lose what it has uploaded.
+            if !topic.synced && rng.chance(700_000) {
+                // The leader loses what it has uploaded, and must start anew after it.
                 topic.configs.insert("segment.ms".to_owned(), text(100));
+                let loss = PowerLoss { down_ms: down(rng) };
+                scenario.faults.push(Planned {
+                    at_ms: rng.between(scenario.storm_ms / 4, scenario.storm_ms),
+                    on: Target::All,
+                    fault: loss.into(),
+                });
             }
         }
     }

@@ -35,6 +35,9 @@ async fn run(client: Client, process: u64) {
         if client.history.is_draining() {
             break;
         }
+        if let Some(table) = client.scenario.tables.first().filter(|_| dice.coin()) {
+            set(&client, &mut admin, &table.topic, &[(TIERED, true)]).await;
+        }
         if topics.is_empty() || dice.chance(300_000) {
             let name = format!("archive-{process}-{round}");
             let (wait_ms, ends_tiering) = (dice.below(PAUSE_MS_MAX), dice.coin() && !is_diskless);

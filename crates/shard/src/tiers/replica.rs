@@ -224,7 +224,9 @@ impl<E: Env> Partition<E> {
             .is_ok();
         // The trial of a damaged log names no start.
         let is_new = (Offset(0)..=start).contains(&wanted.log_start) && wanted.offset <= start;
-        (is_current && is_new && start < end && self.is_stable(end)).then_some(end)
+        let skips = is_current && is_new && start < end && self.is_stable(end);
+        sometimes!(Uncommon: "a new follower starts after the records in the bucket" if skips);
+        skips.then_some(end)
     }
 
     /// An empty follower has the records before its start in the bucket. So they need no comparison, and

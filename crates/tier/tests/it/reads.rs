@@ -83,7 +83,9 @@ fn run<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Site) -> F) {
         head,
         manifest,
     });
-    let all = async move { race(downloads.run(&env, || u64::MAX), test).await; };
+    let all = async move {
+        race(downloads.run(&env, || u64::MAX), test).await;
+    };
     world.block_on(node, all).unwrap();
 }
 
