@@ -188,7 +188,10 @@ pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Op
             site.history.exercised(AT_A_POINT);
             tracing::info!(point = mark.name(), "a fault has waited for this");
             note(world.now_ns(), Some(actor.index()), || {
-                What::Fault("ambush", format!("is where {}", mark.name()))
+                What::Fault(
+                    "ambush",
+                    format!("reaches \"{}\", where a fault waits", mark.name()),
+                )
             });
         }
         if let Fault::KillClient(KillClient { client, .. })

@@ -19,7 +19,7 @@ pub(super) fn vary(scenario: &Scenario, marks: &[Mark], rng: &mut ChaCha8Rng) ->
     if !marks.is_empty() && varied.faults.len() < FAULTS_MAX && rng.coin() {
         // Nothing else changes, so the run reaches the point again.
         let cue = Cue::Point(marks[rng.index(marks.len())]);
-        swarm::chains::plan_at_a_step(rng, &mut varied, 0, Target::All, cue);
+        swarm::chains::plan_at_a_step(rng, &mut varied, 0, cue);
     } else {
         for _ in 0..1 + rng.below(3) {
             change(&mut varied, rng);

@@ -27,10 +27,18 @@ pub(super) fn calm_down(_: &mut ChaCha8Rng, scenario: &mut Scenario) {
 
 /// Faults wait for points that the run chooses, so they hit steps that this scenario really takes.
 pub(super) fn await_points(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // One kind of fault can excuse what another does, so many scenarios repeat a single fault.
+    let only = rng.coin().then(|| mild_fault(rng, is_alone(scenario)));
     for _ in 0..rng.magnitude(2, if is_alone(scenario) { 8 } else { 5 }) {
         let at_ms = [0, rng.below(scenario.storm_ms)][rng.index(2)];
         let cue = any_point(rng);
-        plan_at_a_step(rng, scenario, at_ms, Target::All, cue);
+        match only.clone() {
+            Some(fault) => {
+                let (on, fault) = (Target::All, ambush(cue, 0, Victim::Actor, fault));
+                scenario.faults.push(Planned { at_ms, on, fault });
+            }
+            None => plan_at_a_step(rng, scenario, at_ms, cue),
+        }
     }
 }
 
@@ -39,13 +47,7 @@ fn any_point(rng: &mut ChaCha8Rng) -> Cue {
 }
 
 /// Plans a fault that waits for `cue`, and often a second one for the moments after it.
-pub(crate) fn plan_at_a_step(
-    rng: &mut ChaCha8Rng,
-    scenario: &mut Scenario,
-    at_ms: u64,
-    on: Target,
-    cue: Cue,
-) {
+pub(crate) fn plan_at_a_step(rng: &mut ChaCha8Rng, scenario: &mut Scenario, at_ms: u64, cue: Cue) {
     let fault = mild_fault(rng, is_alone(scenario));
     let victim = match rng.below(10) {
         _ if is_alone(scenario) => Victim::Actor,
@@ -68,7 +70,7 @@ pub(crate) fn plan_at_a_step(
     };
     for (more_ms, fault) in [(0, fault)].into_iter().chain(next) {
         let fault = ambush(cue, delay_ms + more_ms, victim, fault);
-        let on = on.clone();
+        let on = Target::All;
         scenario.faults.push(Planned { at_ms, on, fault });
     }
 }
@@ -148,7 +150,7 @@ pub(super) fn add_absences(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario.faults.push(Planned { at_ms, on, fault });
         if rng.coin() {
             let cue = [Cue::Truncation, Cue::Election, any_point(rng)][rng.index(3)];
-            plan_at_a_step(rng, scenario, at_ms + ms, Target::All, cue);
+            plan_at_a_step(rng, scenario, at_ms + ms, cue);
         }
         end_ms = end_ms.max(at_ms + ms + 700);
         at_ms += rng.between(ms / 4, ms + 500);

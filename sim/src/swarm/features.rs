@@ -226,6 +226,13 @@ pub(super) const VARIATIONS: &[Feature] = &[
         add: load::operate_quickly,
     },
     Feature {
+        name: "moving-logs",
+        about: "replicas move between two directories all the time",
+        percent: [0, 25],
+        suits: |it| it.cluster.second_log_dir && !it.cluster.begins_old,
+        add: load::move_logs,
+    },
+    Feature {
         name: "unclean",
         about: "topics allow unclean elections",
         percent: [0, 15],
@@ -268,14 +275,14 @@ pub(super) const VARIATIONS: &[Feature] = &[
     Feature {
         name: "tiered",
         about: "a bucket, its faults, and tiered topics",
-        percent: [0, 0],
+        percent: [9, 9],
         suits: tiers::suits,
         add: tiers::add,
     },
     Feature {
         name: "diskless",
         about: "most tiered topics are diskless",
-        percent: [0, 0],
+        percent: [40, 40],
         suits: diskless::suits,
         add: diskless::add,
     },

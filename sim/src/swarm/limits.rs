@@ -32,6 +32,10 @@ const LEFT_OUT: &[&str] = &[
 pub(super) fn shrink_settings(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let (salt, ppm) = (rng.word(), rng.magnitude(50_000, 400_000) as u32);
     shrink(Scope::Broker, salt, ppm, &mut scenario.cluster.configs);
+    if scenario.tenants.is_some() {
+        // A quota mutes a connection for at most this time.
+        scenario.cluster.configs.remove("connections.max.idle.ms");
+    }
     for topic in &mut scenario.topics {
         shrink(Scope::Topic, rng.word(), ppm, &mut topic.configs);
     }

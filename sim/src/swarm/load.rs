@@ -212,10 +212,6 @@ pub(super) fn operate_quickly(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             Operation::RotateCoordinators,
             3 * usize::from(has_replicas && has_coordinators),
         ),
-        (
-            Operation::ChangeLogDir,
-            4 * usize::from(cluster.second_log_dir),
-        ),
         (Operation::ShrinkQuorum, usize::from(may_shrink)),
     ]
     .into_iter()
@@ -228,6 +224,13 @@ pub(super) fn operate_quickly(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario.operator = (count > 0).then(|| Operator {
         operations,
         pause_ms_max: rng.magnitude(if is_cluster { 150 } else { 40 }, 800),
+    });
+}
+
+pub(super) fn move_logs(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    scenario.operator = Some(Operator {
+        operations: vec![Operation::ChangeLogDir],
+        pause_ms_max: rng.magnitude(30, 300),
     });
 }
 

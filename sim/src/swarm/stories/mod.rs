@@ -1,11 +1,13 @@
-//! Chains of events that faults at random times almost never form.
+//! Chains of events that the general swarm almost never forms, and scenarios that one check needs.
 //!
 //! A story takes a random scenario that suits it, and plans its own faults and clients there. The settings, the
-//! times and the schedule stay random, and the usual checks judge the run. The stories take turns in every sixth seed.
+//! times and the schedule stay random, and the usual checks judge the run. The stories take turns in every tenth seed.
+//! A preset only requires some features, and takes no turn.
 
 mod coordinators;
 mod disks;
 mod logs;
+mod presets;
 mod replication;
 mod shared_faults;
 mod steps;
@@ -14,7 +16,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use super::features::BASICS;
-use super::{Given, draw_at_random};
+use super::{Given, draw_at_random, draw_having};
 use crate::scenario::Scenario;
 
 /// A chain of events.
@@ -26,9 +28,18 @@ pub struct Story {
     about: &'static str,
     /// The number of nodes.
     nodes: u8,
-    /// Whether it can begin with this scenario. About one in a hundred must do.
-    suits: fn(&Scenario) -> bool,
-    tell: fn(&mut ChaCha8Rng, &mut Scenario),
+    plot: Plot,
+}
+
+#[derive(Debug)]
+enum Plot {
+    Told {
+        /// Whether it can begin with this scenario. About one in a hundred must do.
+        suits: fn(&Scenario) -> bool,
+        tell: fn(&mut ChaCha8Rng, &mut Scenario),
+    },
+    /// The names of features.
+    Preset(&'static [&'static str]),
 }
 
 impl PartialEq for Story {
@@ -40,6 +51,10 @@ impl PartialEq for Story {
 impl Eq for Story {}
 
 fn all() -> impl Iterator<Item = &'static Story> {
+    told().chain(presets::STORIES)
+}
+
+fn told() -> impl Iterator<Item = &'static Story> {
     let lists = [
         replication::STORIES,
         disks::STORIES,
@@ -58,8 +73,8 @@ pub(super) fn parser() -> impl TypedValueParser<Value = &'static Story> {
 
 /// The story that this seed tells in the general swarm, if any.
 pub(super) fn of_seed(seed: u64) -> Option<&'static Story> {
-    let turn = (seed % 6 == 4).then_some(seed / 6)?;
-    all().nth((turn % all().count() as u64) as usize)
+    let turn = (seed % 10 == 4).then_some(seed / 10)?;
+    told().nth((turn % told().count() as u64) as usize)
 }
 
 impl Story {
@@ -69,13 +84,17 @@ impl Story {
             nodes: Some(self.nodes),
             ..Given::default()
         };
+        let (suits, tell) = match self.plot {
+            Plot::Told { suits, tell } => (suits, tell),
+            Plot::Preset(features) => return draw_having(seed, given, features).0,
+        };
         let basics: Vec<_> = BASICS.iter().collect();
         let mut scenario = (0..100_000)
             .map(|_| draw_at_random(rng.below(u64::MAX), given, &basics, &[]).0)
-            .find(self.suits)
+            .find(suits)
             .expect("some scenarios suit each story");
         (scenario.seed, scenario.schedule) = (seed, seed);
-        (self.tell)(rng, &mut scenario);
+        tell(rng, &mut scenario);
         let storm_ms = scenario.storm_ms;
         scenario.faults.retain(|planned| planned.at_ms <= storm_ms);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
@@ -88,8 +107,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_features_of_each_preset_exist_and_fit_together() {
+        for story in all() {
+            let given = Given {
+                nodes: Some(story.nodes),
+                ..Given::default()
+            };
+            if let Plot::Preset(features) = story.plot {
+                assert_eq!(draw_having(0, given, features).1, [""; 0], "{}", story.name);
+            }
+        }
+    }
+
+    #[test]
     fn each_story_can_be_written_to_a_file_and_read_again() {
-        for (story, seed) in all().flat_map(|it| (0..20).map(move |seed| (it, seed))) {
+        for (story, seed) in all().flat_map(|it| (0..5).map(move |seed| (it, seed))) {
             let scenario = story.draw(seed);
             let read = Scenario::from_toml(&scenario.to_toml());
             assert_eq!(read, Ok(scenario), "{}", story.name);

@@ -5,11 +5,11 @@ use std::ops::Range;
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::Story;
 use super::steps::{
     ambush, calm_down, has_spare_brokers, is_plain, isolate, node, operate, plan, set,
     set_replicas, set_roles, stop, write_one_partition,
 };
+use super::{Plot, Story};
 use crate::cluster::{BROKEN_MS, HANG_FROM_MS, HANG_MS};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
@@ -31,108 +31,127 @@ pub(super) const STORIES: &[Story] = &[
         name: "take-turns",
         about: "brokers run in turns, with unclean elections",
         nodes: 4,
-        suits: has_spare_brokers,
-        tell: take_turns,
+        plot: Plot::Told {
+            suits: has_spare_brokers,
+            tell: take_turns,
+        },
     },
     Story {
         name: "one-full-disk",
         about: "a leader's disk stays full",
         nodes: 3,
-        suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
-        tell: fill_one_disk,
+        plot: Plot::Told {
+            suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
+            tell: fill_one_disk,
+        },
     },
     Story {
         name: "one-hung-disk",
         about: "a leader's disk hangs",
         nodes: 3,
-        suits: |it| {
-            is_plain(it)
-                && it.cluster.replicas() > it.cluster.min_isr()
-                && it.cluster.founders().len() >= 3
+        plot: Plot::Told {
+            suits: |it| {
+                is_plain(it)
+                    && it.cluster.replicas() > it.cluster.min_isr()
+                    && it.cluster.founders().len() >= 3
+            },
+            tell: hang_one_disk,
         },
-        tell: hang_one_disk,
     },
     Story {
         name: "broken-links",
         about: "a broker stays cut off from some of the other nodes",
         nodes: 4,
-        suits: has_spare_brokers,
-        tell: break_links,
+        plot: Plot::Told {
+            suits: has_spare_brokers,
+            tell: break_links,
+        },
     },
     Story {
         name: "come-back",
         about: "a broker returns with less than it had, while old requests are under way",
         nodes: 3,
-        suits: is_plain,
-        tell: come_back,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: come_back,
+        },
     },
     Story {
         name: "damaged-replica",
         about: "a replica with short epochs is damaged, and may have to lead",
         nodes: 3,
-        suits: is_plain,
-        tell: damage_a_replica,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: damage_a_replica,
+        },
     },
     Story {
         name: "damaged-retry",
         about: "damage hides batches from a leader, and their producers send them again",
         nodes: 3,
-        suits: is_plain,
-        tell: retry_damaged_batches,
-    },
-    Story {
-        name: "busy-operator",
-        about: "replicas move, while records are deleted or changes of the ISR are late",
-        nodes: 3,
-        suits: is_plain,
-        tell: move_replicas,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: retry_damaged_batches,
+        },
     },
     Story {
         name: "deposed-leader",
         about: "a leader is cut off at an append, and later leads again",
         nodes: 3,
-        suits: is_plain,
-        tell: depose_a_leader,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: depose_a_leader,
+        },
     },
     Story {
         name: "stale-leader",
         about: "a replaced leader still answers the members of a group",
         nodes: 3,
-        suits: |it| {
-            !it.world.damage
-                && it.tenants.is_none()
-                && (it.pipeline.as_ref().and_then(|it| it.group.as_ref()))
-                    .is_some_and(|it| it.copies)
+        plot: Plot::Told {
+            suits: |it| {
+                !it.world.damage
+                    && it.tenants.is_none()
+                    && (it.pipeline.as_ref().and_then(|it| it.group.as_ref()))
+                        .is_some_and(|it| it.copies)
+            },
+            tell: keep_a_stale_leader,
         },
-        tell: keep_a_stale_leader,
     },
     Story {
         name: "hard-elections",
         about: "voters fail during the founding, or while one truncates its log",
         nodes: 3,
-        suits: is_plain,
-        tell: disturb_elections,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: disturb_elections,
+        },
     },
     Story {
         name: "shrinking-quorum",
         about: "the voters are removed while one is away, and the others restart",
         nodes: 3,
-        suits: is_plain,
-        tell: shrink_the_quorum,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: shrink_the_quorum,
+        },
     },
     Story {
         name: "late-snapshot",
         about: "the controller changes while its snapshot is on the way to a voter",
         nodes: 3,
-        suits: is_plain,
-        tell: delay_a_snapshot,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: delay_a_snapshot,
+        },
     },
     Story {
         name: "damaged-metadata",
         about: "a single node's metadata log has short epochs, and loses sectors",
         nodes: 1,
-        suits: is_plain,
-        tell: damage_metadata,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: damage_metadata,
+        },
     },
 ];
 
@@ -386,21 +405,6 @@ fn retry_damaged_batches(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // The other replica joins the ISR before the leader's periodic check. The resignation comes after that.
     set(scenario, "replica.fetch.wait.max.ms", rng.between(20, 100));
     hold_isr_changes(rng, scenario, at_ms + 600, 1..2);
-}
-
-/// Either the batches of slow producers are deleted before a new replica leads. Or the operator is faster than
-/// the changes of the ISR.
-fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    use Operation::{ChangeSettings, DeleteRecords, Reassign};
-    pair_of_brokers(rng, scenario, 1);
-    write_one_partition(scenario, 5_000, rng.between(1_000, 3_000));
-    let pause_ms_max = rng.magnitude(100, 400);
-    if rng.coin() {
-        insist(scenario, 8);
-        return operate(scenario, &[Reassign, DeleteRecords], pause_ms_max);
-    }
-    operate(scenario, &[Reassign, ChangeSettings], pause_ms_max);
-    hold_isr_changes(rng, scenario, 0, 0..10);
 }
 
 /// The leader's last batches reach no follower. Either their producer is cut off until the leader is back,
