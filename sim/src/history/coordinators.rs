@@ -11,14 +11,14 @@ use refinement::groups::{Groups, Logged};
 use refinement::transactions::Transactions;
 use state_machine::Step;
 use txn::{Transaction, TransactionCoordinator};
-use types::{LeaderEpoch, NextOffset, Offset, TopicPartition};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, TopicPartition};
 
 use super::{Inner, METADATA};
 use crate::oracles::{Judge, about};
 
-/// The state of a coordinator after each of its writes, by the epoch and the end of that write.
+/// The state of a coordinator after each of its writes, and its node, by the end and the epoch of that write.
 #[derive(Debug)]
-struct States<T>(BTreeMap<(TopicPartition, LeaderEpoch, NextOffset), T>);
+struct States<T>(BTreeMap<(TopicPartition, NextOffset, LeaderEpoch), (BrokerId, T)>);
 
 impl<T> Default for States<T> {
     fn default() -> Self {
@@ -28,28 +28,29 @@ impl<T> Default for States<T> {
 
 impl<T> States<T> {
     fn wrote(&mut self, replica: &Replica, state: T) {
-        (self.0).insert(
-            (
-                replica.partition(),
-                replica.leader_epoch(),
-                replica.log_end(),
-            ),
-            state,
+        let key = (
+            replica.partition(),
+            replica.log_end(),
+            replica.leader_epoch(),
         );
+        self.0.insert(key, (replica.config().me, state));
+    }
+
+    /// A sole replica keeps its epoch after it has lost unsynced writes, and a marker can take their place.
+    fn opened(&mut self, replica: &Replica) {
+        let (at, end, me) = (replica.partition(), replica.log_end(), replica.config().me);
+        let later =
+            (at, NextOffset(end.0 + 1), LeaderEpoch(0))..(at, NextOffset(i64::MAX), LeaderEpoch(0));
+        self.0.extract_if(later, |_, it| it.0 == me).for_each(drop);
     }
 
     /// The state after the last batch of the log, if a coordinator was active then.
-    fn loaded(&mut self, replica: &Replica) -> Option<&T> {
-        let (at, epoch, end) = (
-            replica.partition(),
-            replica.leader_epoch(),
-            replica.log_end(),
-        );
-        // A sole replica keeps its epoch after it has lost unsynced writes.
-        let lost = (at, epoch, NextOffset(end.0 + 1))..=(at, epoch, NextOffset(i64::MAX));
-        self.0.extract_if(lost, |_, _| true).for_each(drop);
+    fn loaded(&self, replica: &Replica) -> Option<&T> {
+        let end = replica.log_end();
+        let epoch = replica.epochs().epoch_at(Offset(end.0 - 1))?;
         self.0
-            .get(&(at, replica.epochs().epoch_at(Offset(end.0 - 1))?, end))
+            .get(&(replica.partition(), end, epoch))
+            .map(|it| &it.1)
     }
 }
 
@@ -57,6 +58,13 @@ impl<T> States<T> {
 pub(super) struct Written {
     groups: States<Logged>,
     transactions: States<BTreeMap<Str, Transaction>>,
+}
+
+impl Written {
+    pub fn opened(&mut self, replica: &Replica) {
+        self.groups.opened(replica);
+        self.transactions.opened(replica);
+    }
 }
 
 impl Inner {

@@ -152,7 +152,9 @@ impl StepObserver for Steps {
         });
         self.cores().followers.remove(&at);
         if self.has_own_disk {
-            self.history.lock().effects.opened(replica);
+            let mut inner = self.history.lock();
+            inner.effects.opened(replica);
+            inner.coordinators.opened(replica);
         }
         self.history.lock().check_tiered_producers(replica);
         if let Some(node) = self.history.lock().nodes.get_mut(&self.node) {

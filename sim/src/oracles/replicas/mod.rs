@@ -292,7 +292,25 @@ impl Register {
             } => {
                 let may_shrink = terms.is_damaged || (terms.may_lose_unsynced && !terms.synced);
                 copy.is_suspect |= may_shrink && log_end.0 < copy.end;
+                let mut next = copy.end;
                 copy.opened(log_start.0, log_end.0, epoch);
+                // A stale read can hide the last batches of a sole replica from one recovery, and not from the next.
+                while terms.is_damaged
+                    && self.members.is_some_and(|it| it.replicas == 1)
+                    && let Some(((_, epoch), it)) =
+                        self.originals.range((next, 0)..(next + 1, 0)).next_back()
+                    && it.next <= log_end.0
+                    && !copy.batches.contains_key(&next)
+                {
+                    copy.batches.insert(
+                        next,
+                        Batch {
+                            epoch: *epoch,
+                            next: it.next,
+                        },
+                    );
+                    next = it.next;
+                }
             }
             Seen::Synced { upto, .. } => copy.durable = upto.0,
             Seen::LogStart { log_start, .. } => copy.starts_at(log_start.0, epoch),
