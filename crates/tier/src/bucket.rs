@@ -11,7 +11,7 @@ use metadata::Image;
 use metadata::bucket::{IndexRef, ObjectId};
 use records::crc32c;
 use records::pointer::Location;
-use types::{TopicPartition, knob, mutant};
+use types::{TopicPartition, knob};
 
 use crate::format::{BlockEntry, Extent, snapshot};
 use crate::key::{self, Key, Kind, ObjectKey, SnapshotKey};
@@ -175,7 +175,7 @@ impl Bucket {
         let range = part.position..part.position.saturating_add(part.bytes.into());
         let check = |bytes: Bytes| {
             let is_sound = bytes.len() == part.bytes as usize && crc32c(&bytes) == part.crc;
-            (is_sound || mutant!("OBJ-unchecked-read")).then(|| decode(bytes))?
+            is_sound.then(|| decode(bytes))?
         };
         self.read_checked(part.key.to_string(), range, check).await
     }

@@ -3,7 +3,7 @@
 //! The new chunk covers exactly the offsets of the old ones. Its last batch stays, if need be without
 //! records, so a read at any of these offsets finds a batch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use metadata::bucket::ObjectId;
@@ -87,6 +87,8 @@ pub struct Draft {
     first_footer: Footer,
     /// Those of the current source, by their producers and the offsets of their markers.
     aborted: BTreeMap<(i64, i64), TxnEntry>,
+    /// The markers of the transactions in the new footer, each with its producer.
+    markers: BTreeSet<(i64, i64)>,
     /// The last batch so far, if compaction has removed it.
     removed: Option<BatchHeader>,
 }
@@ -100,6 +102,7 @@ impl Draft {
             sources: Vec::new(),
             first_footer: Footer::default(),
             aborted: BTreeMap::new(),
+            markers: BTreeSet::new(),
             removed: None,
         }
     }
@@ -107,6 +110,19 @@ impl Draft {
     #[must_use]
     pub fn has_room(&self, next: &Extent, limits: &Limits) -> bool {
         limits.have_room(&self.sources, self.builder.record_bytes() as u64, next)
+    }
+
+    /// Whether the next chunk continues each aborted transaction that has not ended yet. A leader that
+    /// starts anew after a chunk has lost the later markers. In one chunk with such a transaction, its
+    /// producer's later records would count as aborted.
+    #[must_use]
+    pub fn is_continued_by(&self, next: &Extent, footer: &Footer) -> bool {
+        let earlier = footer
+            .aborted
+            .iter()
+            .filter(|it| it.first_offset < next.from.0);
+        let earlier = BTreeSet::from_iter(earlier.map(|it| (it.last_offset, it.producer_id)));
+        (self.markers.range((next.from.0, i64::MIN)..)).all(|it| earlier.contains(it))
     }
 
     /// The next blocks are those of this chunk.
@@ -155,6 +171,8 @@ impl Draft {
         });
         self.removed = None;
         let aborted = aborted.filter(|_| !mutant!("OBJ-merge-forgets-aborts"));
+        self.markers
+            .extend(aborted.map(|it| (it.last_offset, it.producer_id)));
         self.builder.add(&[batch], aborted.as_slice())
     }
 

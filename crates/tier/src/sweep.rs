@@ -5,6 +5,9 @@
 //! listing and a delete that arrives late all do no harm. The snapshot keeps what a restore or a slow reader
 //! needs. The metadata protect the records even if somebody has put a wrong snapshot there.
 //!
+//! A copy of a cluster's disks has the same space, but another history. So no sweep runs while somebody else
+//! uploads snapshots there, or if one of them is ahead of the metadata.
+//!
 //! Clocks only decide how long snapshots are kept.
 
 use std::collections::BTreeMap;
@@ -31,14 +34,18 @@ const CHECK_MS: i64 = 1_000;
 const INVENTORIES_MAX: usize = 16;
 /// For the oldest snapshot, the offsets of so many intervals stay. A node can have missed an upload.
 const OFFSETS_KEPT: i64 = 5;
+/// Changes of the controller can explain fewer skipped sweeps in a row.
+const SKIPPED_TO_REPORT: u64 = 3;
 
 /// Runs until the task is aborted. `image` returns the committed metadata if this node is the active
 /// controller. A long sweep does not delay the snapshots.
 pub async fn run<E: Env>(env: &E, bucket: &Bucket, image: impl Fn() -> Option<Arc<Image>> + Sync) {
     let image = || image().filter(|it| it.spaces().is_some());
+    // All snapshots of this process have it. With the same offset, they also have the same bytes.
+    let nonce = env.entropy().stream("snapshots", 0).next_u64();
     futures_util::future::join(
-        upload_snapshots(env, bucket, &image),
-        sweep_often(env, bucket, &image),
+        upload_snapshots(env, bucket, &image, nonce),
+        sweep_often(env, bucket, &image, nonce),
     )
     .await;
 }
@@ -65,8 +72,8 @@ async fn upload_snapshots<E: Env>(
     env: &E,
     bucket: &Bucket,
     image: &impl Fn() -> Option<Arc<Image>>,
+    nonce: u64,
 ) {
-    let mut random = env.entropy().stream("snapshots", 0);
     let mut warning: Reminder = Reminder::default();
     let mut is_first = true;
     loop {
@@ -88,7 +95,7 @@ async fn upload_snapshots<E: Env>(
             space: spaces.own,
             end: image.position().0,
             written_at: env.clock().wall(),
-            nonce: random.next_u64(),
+            nonce,
         };
         let bytes = env
             .spawner()
@@ -104,17 +111,52 @@ async fn upload_snapshots<E: Env>(
     }
 }
 
-async fn sweep_often<E: Env>(env: &E, bucket: &Bucket, image: &impl Fn() -> Option<Arc<Image>>) {
+async fn sweep_often<E: Env>(
+    env: &E,
+    bucket: &Bucket,
+    image: &impl Fn() -> Option<Arc<Image>>,
+    nonce: u64,
+) {
     let (mut warning, mut first_seen) = (<Reminder>::default(), BTreeMap::new());
+    let mut skipped = 0;
     loop {
-        let image = await_turn(env, image, |it| {
+        let before = await_turn(env, image, |it| {
             it.broker_config().objects.sweep_interval_ms
         })
         .await;
-        if let Err(error) = sweep(env, bucket, &image, &mut first_seen).await
-            && warning.rings(env.clock().mono())
-        {
-            tracing::warn!(target: LOGGER, event = "sweep_failed", %error,
+        let Some(space) = before.spaces().map(|it| it.own) else {
+            continue;
+        };
+        let swept = async {
+            let snapshots = bucket.snapshots(&key::snapshots_of(space)).await?;
+            let Some(image) = image() else { return Ok(()) };
+            let is_foreign = |it: &SnapshotKey| {
+                it.end > image.position().0 || (it.nonce != nonce && !first_seen.contains_key(it))
+            };
+            // The first sweep of a new controller meets the snapshots of the last one.
+            skipped = if snapshots.iter().any(is_foreign) {
+                skipped + 1
+            } else {
+                0
+            };
+            let now = env.clock().mono();
+            let seen = |key: SnapshotKey| (key, first_seen.get(&key).copied().unwrap_or(now));
+            first_seen = snapshots.into_iter().map(seen).collect();
+            match skipped {
+                0 => sweep(env, bucket, &image, &first_seen).await,
+                _ => Ok(()),
+            }
+        };
+        let why = match swept.await {
+            Err(error) => error.to_string(),
+            Ok(()) if skipped >= SKIPPED_TO_REPORT => format!(
+                "{} has snapshots of another history: stop the cluster that runs on a copy or an older state of the disks",
+                key::snapshots_of(space)
+            ),
+            Ok(()) => continue,
+        };
+        if warning.rings(env.clock().mono()) {
+            tracing::warn!(target: LOGGER, event = "sweep_failed", error = why,
                 "objects of deleted records stay in the bucket for now");
         }
     }
@@ -128,17 +170,14 @@ async fn sweep<E: Env>(
     env: &E,
     bucket: &Bucket,
     image: &Image,
-    first_seen: &mut BTreeMap<SnapshotKey, Mono>,
+    first_seen: &BTreeMap<SnapshotKey, Mono>,
 ) -> Result<(), TierError> {
     let Some(spaces) = image.spaces() else {
         return Ok(());
     };
-    let mut snapshots = bucket.snapshots(&key::snapshots_of(spaces.own)).await?;
-    snapshots.retain(|it| it.end <= image.position().0);
+    let snapshots = Vec::from_iter(first_seen.keys().copied());
     let kept_ms = image.broker_config().objects.snapshot_retention_ms;
     let (now, wall) = (env.clock().mono(), env.clock().wall());
-    let seen = |key: &SnapshotKey| (*key, first_seen.get(key).copied().unwrap_or(now));
-    *first_seen = snapshots.iter().map(seen).collect();
     // The clock of its writer can have been far ahead.
     let is_old = |it: &SnapshotKey| {
         wall.0.saturating_sub(it.written_at.0) >= kept_ms || now >= first_seen[it].after_ms(kept_ms)

@@ -12,7 +12,7 @@ pub(super) const BUGS: &[Mutant] = &[
         "compaction leaves the old values in chunks that were compacted before"),
     bug("OBJ-deletes-untiered", "shard", &["O1"], "",
         "local retention deletes records that the bucket lacks"),
-    bug("OBJ-forgets-producers", "shard", &["O5"], "",
+    bug("OBJ-forgets-producers", "shard", &["O5", "P3", "P7"], "",
         "a leader starts anew after the bucket's records without their producers"),
     bug("OBJ-ignores-snapshots", "tier", &["O7"], "",
         "a sweep deletes objects that the newest snapshot needs"),
@@ -34,8 +34,6 @@ pub(super) const BUGS: &[Mutant] = &[
         "a sweep deletes the objects of a topic that it does not know yet"),
     bug("OBJ-sweeps-uploads", "metadata", &["O3", "O7"], "specs",
         "a sweep deletes objects whose manifest is not committed yet"),
-    bug("OBJ-unchecked-read", "tier", &["L11", "W8", "P9", "V1"], "",
-        "a download is served without a look at its checksum"),
     bug("OBJ-uploads-unstable", "shard", &["O2", "T1"], "",
         "records of open transactions are uploaded"),
 ];

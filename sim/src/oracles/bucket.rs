@@ -415,8 +415,9 @@ impl Inner {
                                 it.producer_id == producer
                                     && (it.first_offset..it.last_offset).contains(&offset)
                             });
-                            let is_right =
-                                is_listed == (marker == Marker::Abort) || offset < head.start.0;
+                            let is_right = is_listed == (marker == Marker::Abort) || offset < head.start.0
+                                    // The marker can be lost, and this one is then of a later transaction.
+                                    || self.ledger.has_lost(&at);
                             self.judge.check("O2", is_right, || {
                                 format!("{} offset {offset} ends with {marker:?}, but its footer has {:?}", show(at), contents[chunk].1.aborted)
                             });

@@ -218,6 +218,10 @@ impl<E: Env> Partition<E> {
 
     /// A follower in the consumer's rack, unless this broker is in it (KIP-392).
     pub fn follower_in_rack(&self, work: &Work<E>, rack: &str, offset: Offset) -> Option<BrokerId> {
+        // A new follower counts as if it had the records of the bucket, but it cannot serve them.
+        if self.head().is_some_and(|it| offset.is_before(it.end)) {
+            return None;
+        }
         let image = work.config.replication.image();
         let is_near = |id: &BrokerId| {
             let broker = image.broker(*id).filter(|broker| broker.is_active());

@@ -155,9 +155,9 @@ impl<E: Env> Rewriter<'_, E> {
         let Some(small) = self.limits(backlog).small_chunks(newest, head.compacted) else {
             return Ok(false);
         };
-        self.rewrite(backlog, small, None).await?;
-        sometimes!(Uncommon: "small chunks are merged");
-        Ok(true)
+        let has_merged = self.rewrite(backlog, small, None).await?;
+        sometimes!(Uncommon: "small chunks are merged" if has_merged);
+        Ok(has_merged)
     }
 
     async fn compact(
@@ -208,12 +208,14 @@ impl<E: Env> Rewriter<'_, E> {
         Ok(())
     }
 
+    /// Returns whether it has replaced a chunk.
     async fn rewrite(
         &self,
         backlog: &Backlog,
         mut chunks: &[Extent],
         mut filter: Option<Filter>,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
+        let mut has_replaced = false;
         let (id, limits) = (backlog.partition, self.limits(backlog));
         let mapped = filter.as_ref().map_or(Offset(0), Filter::mapped);
         let damaged = |why: &str| Failure::Lasting(why.into());
@@ -226,7 +228,11 @@ impl<E: Env> Rewriter<'_, E> {
             while let [chunk, rest @ ..] = chunks
                 && work.0.has_room(chunk, &limits)
             {
-                (work, chunks) = (self.add(id, chunk, work).await?, rest);
+                let footer = self.read(Part::footer(id, chunk), Footer::decode).await?;
+                if !work.0.is_continued_by(chunk, &footer) {
+                    break;
+                }
+                (work, chunks) = (self.add(id, chunk, &footer, work).await?, rest);
             }
             let finish = move || (work.0.finish(), work.1);
             let (new, rest) = self
@@ -238,27 +244,28 @@ impl<E: Env> Rewriter<'_, E> {
             let new = new.map_err(damaged)?;
             filter = rest;
             // The last change moves the compacted offset.
-            if !new.is_unchanged || chunks.is_empty() {
+            if !new.is_unchanged || (chunks.is_empty() && filter.is_some()) {
                 let compacted = mapped.min(new.chunk.extent.end.position());
                 self.uploader.await_throttle(new.chunk.bytes.len()).await;
                 self.scheduler.replace(id, new, compacted).await?;
+                has_replaced = true;
             }
         }
-        Ok(())
+        Ok(has_replaced)
     }
 
     async fn add(
         &self,
         id: TopicPartition,
         chunk: &Extent,
+        footer: &Footer,
         mut work: Work,
     ) -> Result<Work, Failure> {
-        let footer = self.read(Part::footer(id, chunk), Footer::decode).await?;
-        work.0.begin(*chunk, &footer);
+        work.0.begin(*chunk, footer);
         if let Some(filter) = &mut work.1 {
             filter.set_aborted(&footer.aborted);
         }
-        let mut blocks = self.blocks(id, chunk, &footer, chunk.from);
+        let mut blocks = self.blocks(id, chunk, footer, chunk.from);
         while let Some(block) = blocks.next().await.transpose()? {
             let add = move || {
                 let (draft, filter) = &mut *work;

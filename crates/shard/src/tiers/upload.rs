@@ -46,6 +46,14 @@ const RETRY_MS: i64 = 1_000;
 /// How long a change that the controller has accepted may take to reach this node.
 const PUBLICATION_MS: i64 = 10_000;
 
+/// How much of a backlog one change uploads.
+#[derive(Clone, Copy)]
+enum Amount {
+    FullChunks,
+    SomeChunks,
+    All,
+}
+
 pub(crate) enum Failure {
     /// The leader or the head has changed, or the log cannot be read now. Others report the cause.
     Passing,
@@ -212,8 +220,18 @@ impl<'a, E: Env> Uploader<'a, E> {
             };
         manifest.trim(before.start);
         let mut after = before;
+        // Replicas that were compacted before the topic was tiered can differ. If one uploaded a value, the
+        // next could lack its tombstone. So one leader uploads all these records, in one change.
+        let amount = match (
+            before.manifest.is_none() && backlog.config.compacts(),
+            is_overdue,
+        ) {
+            (true, _) => Amount::All,
+            (false, true) => Amount::SomeChunks,
+            (false, false) => Amount::FullChunks,
+        };
         for (chunk, epochs) in self
-            .write_chunks(backlog, from, chunk_bytes, is_overdue)
+            .write_chunks(backlog, from, chunk_bytes, amount)
             .await?
         {
             manifest.push(chunk, &epochs);
@@ -315,12 +333,15 @@ impl<'a, E: Env> Uploader<'a, E> {
         backlog: &Backlog,
         from: Offset,
         chunk_bytes: u64,
-        is_overdue: bool,
+        amount: Amount,
     ) -> Result<Vec<(Extent, Vec<EpochEntry>)>, Failure> {
         let next = move |(count, from, bytes_left): (usize, Offset, u64)| async move {
-            let is_due =
-                (is_overdue || bytes_left >= chunk_bytes) && from.is_before(backlog.stable_end);
-            if count == CHUNKS_MAX || !is_due {
+            let is_due = match amount {
+                Amount::FullChunks => count < CHUNKS_MAX && bytes_left >= chunk_bytes,
+                Amount::SomeChunks => count < CHUNKS_MAX,
+                Amount::All => true,
+            };
+            if !is_due || !from.is_before(backlog.stable_end) {
                 return Ok(None);
             }
             // The size of the backlog is an estimate.
@@ -328,7 +349,12 @@ impl<'a, E: Env> Uploader<'a, E> {
                 true => chunk_bytes,
                 false => chunk_bytes.min(2 * bytes_left + READ_BYTES as u64),
             } as usize;
-            let (chunk, memory) = self.build(backlog, from, bytes).await?;
+            let (chunk, memory) = match (self.build(backlog, from, bytes).await, amount) {
+                (Err(Failure::Passing), Amount::All) => return Err(Failure::Passing),
+                // The earlier chunks are committed. Otherwise each try would leave them behind once more.
+                (Err(_), _) if count > 0 => return Ok(None),
+                (built, _) => built?,
+            };
             let Extent { end, bytes, .. } = chunk.extent;
             let rest = (count + 1, end.position(), bytes_left.saturating_sub(bytes));
             Ok(Some(((chunk, memory), rest)))
@@ -436,6 +462,9 @@ impl<'a, E: Env> Uploader<'a, E> {
             Read::Batches(batches) if batches.bytes > 0 => Ok(batches),
             Read::Failed(ErrorCode::CORRUPT_MESSAGE) => Err(Failure::Lasting(format!(
                 "the leader's log is damaged at offset {offset}"
+            ))),
+            Read::Failed(ErrorCode::KAFKA_STORAGE_ERROR) => Err(Failure::Lasting(format!(
+                "offset {offset} cannot be read, because the disk fails or a shared object is missing or damaged"
             ))),
             _ => Err(Failure::Passing),
         }

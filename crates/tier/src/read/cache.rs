@@ -16,11 +16,12 @@ use flow::rate::Throttle;
 use flow::reminder::Reminder;
 use flow::wait::{pause, until};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 use types::{Mono, sometimes};
 
 use super::pool::Pool;
 use crate::format::{Block, Footer, Manifest, Page};
+use crate::key::Kind;
 use crate::{Bucket, Part, TierError};
 
 const LOGGER: &str = "ottla_broker::objects";
@@ -89,6 +90,8 @@ pub struct Cache {
     state: Mutex<State>,
     /// Needs no bound: a part is in it at most once, and a block has reserved its memory.
     jobs: mpsc::UnboundedSender<Job>,
+    /// A download that waits for the throttle has none, so it delays no index.
+    turns: Semaphore,
     now: Box<dyn Fn() -> Mono + Send + Sync>,
 }
 
@@ -128,6 +131,7 @@ impl Cache {
                 warning: Reminder::default(),
             }),
             jobs: sender,
+            turns: Semaphore::new(DOWNLOADS_MAX),
             now: Box::new(move || clock.mono()),
         });
         (cache.clone(), Downloads { cache, jobs })
@@ -281,10 +285,13 @@ impl Cache {
                 state.loading.remove(&part).unwrap_or_default()
             }
             Job::Block(part, ahead) => {
-                while let Some(opens) = throttle.closed_until((self.now)()) {
-                    until(env, Some(opens)).await;
+                // The limit is for old records. Those of shared objects are new, and merges need them.
+                if part.key.kind != Kind::Shared {
+                    while let Some(opens) = throttle.closed_until((self.now)()) {
+                        until(env, Some(opens)).await;
+                    }
+                    throttle.charge((self.now)(), part.bytes as usize, rate);
                 }
-                throttle.charge((self.now)(), part.bytes as usize, rate);
                 let block = self.download(env, part, Block::decode).await;
                 let (now, mut state) = ((self.now)(), self.lock());
                 state.blocks.release(weight(part));
@@ -307,6 +314,7 @@ impl Cache {
         part: Part,
         decode: fn(Bytes) -> Option<T>,
     ) -> Option<T> {
+        let _turn = self.turns.acquire().await;
         let error = match self.bucket.read(part, decode).await {
             Ok(value) => {
                 self.bucket.meter.note_sound(&part.key.to_string());
@@ -358,7 +366,6 @@ impl Downloads {
             loop {
                 let next = match running.len() {
                     0 => Either::First(self.jobs.recv().await),
-                    DOWNLOADS_MAX.. => Either::Second(running.next().await),
                     _ => race(self.jobs.recv(), running.next()).await,
                 };
                 if let Either::First(Some(job)) = next {

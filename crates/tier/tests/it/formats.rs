@@ -213,3 +213,34 @@ fn a_merge_waits_until_it_doubles_the_largest_chunk() {
     };
     assert_eq!(merged(&after_large(20), short_retention), None);
 }
+
+#[test]
+fn a_merge_stops_where_the_marker_of_an_aborted_transaction_is_lost() {
+    let aborted = |first_offset| TxnEntry {
+        producer_id: 7,
+        first_offset,
+        last_offset: 5,
+        last_stable_offset: 6,
+    };
+    let footer = |aborted| Footer {
+        aborted,
+        ..Footer::default()
+    };
+    let mut batch = records::BatchBuilder::new(records::Codec::None)
+        .producer(
+            types::ProducerId(7),
+            types::ProducerEpoch(0),
+            types::Sequence(0),
+        )
+        .transactional(true);
+    batch.append(types::TimestampMs(0), None, None, &[]);
+    let mut draft = Draft::new(ottla_tier::format::ChunkBuilder::new(Offset(0), 0, 400));
+    let chunks = extents(&[1, 9]);
+    draft.begin(chunks[0], &footer(vec![aborted(0)]));
+    draft
+        .add(&Block::decode(batch.build()).unwrap(), None)
+        .unwrap();
+    assert!(draft.is_continued_by(&chunks[1], &footer(vec![aborted(0)])));
+    assert!(!draft.is_continued_by(&chunks[1], &footer(vec![])));
+    assert!(!draft.is_continued_by(&chunks[1], &footer(vec![aborted(3)])));
+}

@@ -2,6 +2,7 @@
 
 mod formats;
 mod reads;
+mod sweeps;
 
 use bytes::Bytes;
 use metadata::bucket::ObjectId;

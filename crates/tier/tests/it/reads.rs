@@ -12,7 +12,7 @@ use types::{NextOffset, Offset, PartitionIndex, TopicPartition, Uuid};
 use world::objects::{self, Access, BucketProfile};
 use world::{Profile, SimEnv, World};
 
-use crate::chunk;
+use crate::{batch, chunk};
 
 const AT: TopicPartition = TopicPartition {
     topic_id: Uuid([1; 16]),
@@ -44,13 +44,22 @@ impl Site {
                 waiter.unwrap(),
             )
         });
-        Ok(read.await?.end.0)
+        let read = read.await?;
+        assert_eq!(read.bytes, batch(offset, 1_000));
+        Ok(read.end.0)
     }
 }
 
 fn run<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Site) -> F) {
+    run_with(BucketProfile::calm(), test);
+}
+
+fn run_with<F: Future<Output = ()> + Send + 'static>(
+    profile: BucketProfile,
+    test: impl FnOnce(Site) -> F,
+) {
     let mut world = World::new(1, Profile::calm());
-    let store = objects::Bucket::new(&world, 0, BucketProfile::calm());
+    let store = objects::Bucket::new(&world, 0, profile);
     let mut manifest = Manifest::default();
     for from in (0..BLOCKS).step_by(32) {
         let chunk = chunk(from, &[1_000; 32], 1);
@@ -137,5 +146,19 @@ fn a_missing_chunk_is_named_and_not_skipped() {
         assert_eq!(error.to_string(), format!("the object {key} is missing"));
         assert!(site.cache.bucket.meter.readings().broken.contains_key(&key));
         assert_eq!(site.read(64).await, Ok(65));
+    });
+}
+
+#[test]
+fn a_damaged_download_is_never_served() {
+    let mut profile = BucketProfile::calm();
+    (profile.damaged_read_ppm, profile.short_read_ppm) = (100_000, 100_000);
+    run_with(profile, async |site: Site| {
+        for offset in 0..BLOCKS {
+            while site.read(offset).await.is_err() {
+                flow::wait::pause(&site.env, 1_000).await;
+            }
+        }
+        assert!(site.store.strikes()["read-damaged"] > 10);
     });
 }
