@@ -28,7 +28,7 @@ pub fn upload_ms(config: &ObjectsConfig) -> i64 {
 /// that has only newer offsets begins at the start of the partition.
 ///
 /// # Errors
-/// The store fails, or an object is missing or damaged.
+/// The store fails.
 pub async fn for_restore(
     bucket: &Bucket,
     snapshot: SnapshotKey,
@@ -36,7 +36,15 @@ pub async fn for_restore(
 ) -> Result<Offsets, TierError> {
     let mut all = Offsets::new();
     for key in list(bucket, &key::offsets_of(snapshot.space)).await? {
-        for it in bucket.read_checked(key.to_string(), WHOLE, decode).await? {
+        let offsets = match bucket.read_checked(key.to_string(), WHOLE, decode).await {
+            // Older offsets only repeat more work.
+            Err(error @ TierError::Broken { .. }) => {
+                tracing::warn!(target: "ottla_broker::objects", %error, "some offsets of groups are left out");
+                continue;
+            }
+            result => result?,
+        };
+        for it in offsets {
             let topic = image.topic_by_id(it.partition.topic_id);
             let Some((topic, head)) = topic.zip(image.head(it.partition)) else {
                 continue;

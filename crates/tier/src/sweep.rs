@@ -36,6 +36,8 @@ const INVENTORIES_MAX: usize = 16;
 const OFFSETS_KEPT: i64 = 5;
 /// Changes of the controller can explain fewer skipped sweeps in a row.
 const SKIPPED_TO_REPORT: u64 = 3;
+/// The shortest time that a snapshot gets to arrive.
+const WATCH_MS_MIN: i64 = 30_000;
 
 /// Runs until the task is aborted. `image` returns the committed metadata if this node is the active
 /// controller. A long sweep does not delay the snapshots.
@@ -48,6 +50,39 @@ pub async fn run<E: Env>(env: &E, bucket: &Bucket, image: impl Fn() -> Option<Ar
         sweep_often(env, bucket, &image, nonce),
     )
     .await;
+}
+
+/// Lets the meter show if the controller's snapshots do not arrive in this node's bucket. With a folder on
+/// each machine, uploaded records would have only one copy. It never returns.
+pub async fn watch_snapshots<E: Env>(env: &E, bucket: &Bucket, image: impl Fn() -> Arc<Image>) {
+    loop {
+        let (space, end, interval_ms) = {
+            let image = image();
+            let interval_ms = image.broker_config().objects.snapshot_interval_ms;
+            (
+                image.spaces().map(|it| it.own),
+                image.position().0,
+                interval_ms,
+            )
+        };
+        let Some(space) = space else {
+            pause(env, WATCH_MS_MIN).await;
+            continue;
+        };
+        pause(env, interval_ms.saturating_mul(3).max(WATCH_MS_MIN)).await;
+        let folder = key::snapshots_of(space);
+        // The meter has the error of a store that fails.
+        let Ok(snapshots) = bucket.snapshots(&folder).await else {
+            continue;
+        };
+        if snapshots.iter().any(|it| it.end >= end) {
+            bucket.meter.note_sound(&folder);
+            continue;
+        }
+        let why = "lacks the newest metadata: check that all nodes share one bucket, and that the controller can write to it";
+        tracing::error!(target: LOGGER, event = "object_broken", "the folder {folder} {why}");
+        bucket.meter.note_broken(&folder, why);
+    }
 }
 
 /// Waits until this node is the active controller, and `interval_ms` have passed.

@@ -59,7 +59,10 @@ impl BucketTasks {
                 is_active.then(|| cluster.applied.borrow().clone())
             };
             let sweeps = tier::sweep::run(&cluster.env, &bucket, image);
-            futures_util::future::join(bucket.probe(&cluster.env), sweeps).await;
+            let watch = tier::sweep::watch_snapshots(&cluster.env, &bucket, || {
+                cluster.applied.borrow().clone()
+            });
+            futures_util::future::join3(bucket.probe(&cluster.env), watch, sweeps).await;
         });
         if context.config.cluster.roles == Roles::Controller {
             return;

@@ -1,4 +1,4 @@
-//! Sweeps of clusters that share a space, because one runs on a copy of the other's disks.
+//! Clusters that share a space by mistake, and nodes that share no bucket.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,34 +15,39 @@ use world::objects::{self, BucketProfile};
 use world::{Profile, World};
 
 const MINUTE_MS: i64 = 60_000;
+const SPACE: Uuid = Uuid([1; 16]);
+
+fn image(end: i64) -> Arc<Image> {
+    let spaces = Spaces {
+        own: SPACE,
+        last_version: 9,
+        ..Spaces::default()
+    };
+    let mut image = Image::new(Uuid([3; 16]));
+    image.apply(&spaces.to_record().into()).unwrap();
+    image.advance(NextOffset(end), LeaderEpoch(1));
+    Arc::new(image)
+}
 
 /// Runs a controller for each pair: the end of its metadata log, and the minutes until it stops. None of
 /// them has a topic. Returns whether a chunk is left.
 fn keeps_chunk(controllers: &[(i64, i64)]) -> bool {
     let mut world = World::new(1, Profile::calm());
     let store = objects::Bucket::new(&world, 0, BucketProfile::calm());
-    let spaces = Spaces {
-        own: Uuid([1; 16]),
-        last_version: 9,
-        ..Spaces::default()
-    };
     let chunk = ObjectKey {
         partition: TopicPartition {
             topic_id: Uuid([2; 16]),
             partition: PartitionIndex(0),
         },
         id: ObjectId {
-            space: spaces.own,
+            space: SPACE,
             ..ObjectId::default()
         },
         kind: Kind::Chunk,
     };
     store.insert(&chunk.to_string(), Bytes::new());
     for (number, (end, minutes)) in controllers.iter().copied().enumerate() {
-        let mut image = Image::new(Uuid([3; 16]).into());
-        image.apply(&spaces.to_record().into()).unwrap();
-        image.advance(NextOffset(end), LeaderEpoch(1));
-        let (image, store) = (Arc::new(image), store.clone());
+        let (image, store) = (image(end), store.clone());
         world.start_node(&format!("node-{number}"), move |env: world::SimEnv| {
             let bucket = Bucket::new(store.store(&env), env.clock(), Duration::from_secs(1));
             let image = image.clone();
@@ -66,4 +71,23 @@ fn only_the_newest_and_only_history_of_a_space_sweeps() {
         keeps_chunk(&[(7, 2), (5, 60)]),
         "the disks were rolled back"
     );
+}
+
+#[test]
+fn a_node_notices_that_the_controller_has_another_bucket() {
+    let mut world = World::new(1, Profile::calm());
+    let node = world.start_node("a", |_| std::future::pending());
+    let env = world.env(node);
+    let [shared, other] = [0, 1].map(|id| {
+        let store = objects::Bucket::new(&world, id, BucketProfile::calm()).store(&env);
+        Bucket::new(store, env.clock(), Duration::from_secs(1))
+    });
+    let reported = world.block_on(node, async move {
+        let watch = |bucket| sweep::watch_snapshots(&env, bucket, || image(5));
+        let controller = sweep::run(&env, &shared, || Some(image(5)));
+        let all = race(controller, race(watch(&shared), watch(&other)));
+        race(all, pause(&env, 4 * MINUTE_MS)).await;
+        [&shared, &other].map(|it| it.meter.readings().broken.len())
+    });
+    assert_eq!(reported.unwrap(), [0, 1]);
 }
