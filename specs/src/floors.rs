@@ -305,7 +305,7 @@ impl Model for Floors {
             Property::always("garbage is never needed", |_: &Floors, state: &State| {
                 state.needed().all(|(_, stamp)| stamp >= state.swept)
             }),
-            Property::always("reads expect each pointer", |_: &Floors, state: &State| {
+            Property::always("a closed floor leaves no pointer", |_: &Floors, state: &State| {
                 let head = state.now.head;
                 head.open_floor().is_some() || state.needed().next().is_none()
             }),

@@ -69,6 +69,8 @@ pub enum ShardMessage<D: env::Disk> {
     /// A request to the coordinator of this partition.
     Ask(TopicPartition, Box<dyn Question>),
     ReadFailed(TopicPartition, Fence, ReadError),
+    /// A read has met a pointer that an earlier process has appended.
+    FoundPointers(TopicPartition),
     /// Returns what recovery found, when all partitions that were installed before are open and
     /// replayed.
     Recovered(oneshot::Sender<Tally>),

@@ -235,6 +235,13 @@ impl StepObserver for Steps {
 }
 
 impl Inner {
+    /// An elected replica cuts its log where the bucket ends.
+    pub(crate) fn follow_bucket(&mut self, node: BrokerId, at: TopicPartition, to: i64) {
+        if let Some(specification) = self.specifications[0].partitions.get_mut(&at) {
+            specification.follow_bucket(node.0, to);
+        }
+    }
+
     /// A follower forgets only what has expired by the clock of some replica.
     fn check_expiry(&mut self, replica: &partition::Replica, input: &partition::Input) {
         let (at, end) = (replica.partition(), replica.expired_end().0);

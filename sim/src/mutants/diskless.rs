@@ -14,8 +14,6 @@ pub(super) const BUGS: &[Mutant] = &[
         "a new leader commits pointers from before the last rise of the floor"),
     bug("DLS-limits-count-pointers", "tier", &["W11"], "",
         "the limits of a fetch count the size of pointers"),
-    bug("DLS-overtakes-buffer", "shard", &["P4"], "",
-        "a batch for the disks overtakes one that waits for its upload"),
     bug("DLS-passes-out-of-order", "shard", &["P4"], "",
         "pointers are appended in the order in which their uploads end"),
     bug("DLS-pointer-after-switch", "metadata", &["O3", "O4"], "specs",

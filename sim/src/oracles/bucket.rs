@@ -223,6 +223,13 @@ impl Inner {
             }
             return;
         };
+        let is_elected = (self.tiers.as_ref()).is_some_and(|it| it.elected.contains(&(node, at)));
+        if let Seen::Truncated { to, .. } = *seen
+            && is_elected
+            && to.position() >= head.settled_end()
+        {
+            self.follow_bucket(node, at, to.0);
+        }
         let is_known = self.knows_heads() && !self.harmed(at).any;
         // A replica that does not know yet that its topic is tiered deletes as it did before.
         let is_switched = self

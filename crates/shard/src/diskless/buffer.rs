@@ -13,7 +13,7 @@ use flow::permit::FairSemaphore;
 use flow::wait::until;
 use metadata::{DisklessConfig, Image};
 use tokio::sync::Notify;
-use types::{ErrorCode, Mono, TopicPartition, mutant, sometimes};
+use types::{ErrorCode, Mono, TopicPartition, sometimes};
 
 use crate::Produce;
 
@@ -119,7 +119,7 @@ impl Buffer {
             produce = self.without_bucket(produce, &config)?;
         }
         let newest = self.lock().newest.get(&id).copied();
-        if let Some(newest) = newest.filter(|_| !mutant!("DLS-overtakes-buffer")) {
+        if let Some(newest) = newest {
             sometimes!(Uncommon: "a batch for the disks waits for diskless ones");
             // The sender is a part of the buffer.
             let _ = self.passed.1.clone().wait_for(|it| *it >= newest).await;

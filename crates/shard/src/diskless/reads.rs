@@ -1,7 +1,8 @@
 //! Replaces pointers by their batches, for each reader but a follower.
 //!
 //! The shard plans a read of its log as always, and marks the plan as [`Unresolved`]. Only the [`Reader`] can
-//! run a plan, and it resolves each marked one. So no client gets a pointer.
+//! run a plan, and it resolves each marked one. After a restart, the shard does not know whether its log has
+//! pointers, so the reader looks, and puts off the first read that finds one. So no client gets a pointer.
 //!
 //! A fetch does that each time it has asked its shards, because only then does it know how much it has. It
 //! never waits for the bucket: a download wakes it, as new records do. Merged records are read from chunks.

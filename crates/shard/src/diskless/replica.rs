@@ -20,6 +20,8 @@ pub(crate) struct Pointed {
     runs: Vec<Run>,
     /// An earlier process has appended the batches before it.
     unknown_end: NextOffset,
+    /// A read has found a pointer among those.
+    pub has_earlier: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +39,7 @@ impl Pointed {
             return Pointed {
                 runs: Vec::new(),
                 unknown_end: log_end,
+                has_earlier: false,
             };
         };
         pointed.unknown_end = pointed.unknown_end.min(log_end);
@@ -123,20 +126,27 @@ impl<E: Env> Partition<E> {
         }
     }
 
-    /// Whether a read from `from` on can meet a pointer. A follower can copy one before its metadata say that
-    /// the topic is diskless.
-    pub fn may_have_pointers(&self, from: Offset) -> bool {
-        let has_copied = (self.pointed.runs.last()).is_some_and(|it| from.is_before(it.end));
-        let has_floor = self.head().is_some_and(|it| it.open_floor().is_some());
-        match mutant!("DLS-serves-pointers") {
-            true => self.config.is_diskless(),
-            false => has_floor || has_copied,
+    /// Whether a read from `from` on can meet a pointer. `None` if only the read can tell.
+    ///
+    /// The metadata do not decide that. A follower can copy a pointer before it learns that the topic is
+    /// diskless, and a recovery of the quorum can lose the setting.
+    pub fn has_pointers(&self, from: Offset) -> Option<bool> {
+        let pointed = &self.pointed;
+        if mutant!("DLS-serves-pointers") {
+            Some(self.config.is_diskless())
+        } else if (pointed.runs.last()).is_some_and(|it| from.is_before(it.end)) {
+            Some(true)
+        } else if from.is_before(pointed.unknown_end) {
+            pointed.has_earlier.then_some(true)
+        } else {
+            Some(false)
         }
     }
 
     /// Whether the log can have pointers from `from` on whose records [`Pointed`] does not count.
     pub fn has_uncounted_pointers(&self, from: Offset) -> bool {
-        from.is_before(self.pointed.unknown_end) && self.may_have_pointers(from)
+        let has_floor = self.head().is_some_and(|it| it.open_floor().is_some());
+        from.is_before(self.pointed.unknown_end) && (has_floor || self.pointed.has_earlier)
     }
 
     /// Cuts off the batches that an elected replica has from before the last rise of the floor, and that the

@@ -177,8 +177,11 @@ impl<E: Env> Partition<E> {
         }
         let from = wanted.offset.max(answer.log_start);
         let bytes_max = budget.bytes.min(wanted.bytes_max);
-        let resolves = isolation != partition::Isolation::LogEnd && self.may_have_pointers(from);
-        let unresolved = resolves.then(|| Unresolved {
+        let resolves = match isolation {
+            partition::Isolation::LogEnd => Some(false),
+            _ => self.has_pointers(from),
+        };
+        let unresolved = (resolves == Some(true)).then(|| Unresolved {
             bytes_max,
             min_one: budget.min_one,
             waiter: Weak::new(),
@@ -199,6 +202,7 @@ impl<E: Env> Partition<E> {
                     fence: self.replica.fence(),
                     records: plan,
                     unresolved,
+                    may_find_pointers: resolves.is_none(),
                     aborted,
                 }));
             }

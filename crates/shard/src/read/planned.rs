@@ -18,6 +18,8 @@ pub struct PlannedRead<D: Disk> {
     pub(crate) records: ReadPlan<D>,
     /// Set if `records` can have pointers that the reader must not get.
     pub(crate) unresolved: Option<Unresolved>,
+    /// An earlier process has appended the records, so the shard does not know whether some are pointers.
+    pub(crate) may_find_pointers: bool,
     /// For a reader of committed records.
     pub(crate) aborted: Option<AbortedPlan<D>>,
 }

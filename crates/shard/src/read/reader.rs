@@ -15,8 +15,9 @@ use futures_util::future::join_all;
 use partition::Fence;
 use records::Batch;
 use storage::error::ReadError;
+use storage::read::ReadResult;
 use storage::{ReadAhead, Yield};
-use types::{ErrorCode, LeaderEpoch, Mono, Offset, TimestampMs, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, Mono, Offset, TimestampMs, TopicPartition, sometimes};
 
 use super::plan::read_error;
 use crate::{Batches, EpochAnswer, OffsetFound, PlannedRead, Read, ShardMessage, Shards};
@@ -85,6 +86,14 @@ impl<E: Env> Reader<E> {
             ReadPattern::Sequential => plan.records.run_ahead(&self.read_ahead).await,
             ReadPattern::AmongMany => plan.records.run_among_many(&self.read_ahead).await,
         };
+        let has_pointer = |it: &ReadResult| it.headers().any(|it| it.attributes.is_pointer());
+        if plan.may_find_pointers && records.as_ref().is_ok_and(has_pointer) {
+            sometimes!(Uncommon: "a read finds the pointers of an earlier process");
+            let found = ShardMessage::FoundPointers(plan.partition);
+            // A shard stops only when the node stops.
+            let _ = Box::pin(self.shards.queue_of(&plan.partition).send(found)).await;
+            return Read::Deferred;
+        }
         let read = match (records, plan.aborted) {
             // Without the list, the reader would take aborted records for committed ones.
             (Ok(records), Some(aborted)) => aborted.run(&records).await.map(|it| (records, it)),

@@ -106,6 +106,11 @@ impl<E: Env> Shard<E> {
                     partition.read_failed(work, fence, &error);
                 }
             }
+            ShardMessage::FoundPointers(partition) => {
+                if let Ok((partition, _)) = self.open_slot(&partition) {
+                    partition.pointed.has_earlier = true;
+                }
+            }
             ShardMessage::Recovered(reply) => self.recovered = Some(reply),
             ShardMessage::Stop(reply) => self.stop(reply),
         }

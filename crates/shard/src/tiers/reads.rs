@@ -105,6 +105,7 @@ impl<E: Env> Partition<E> {
             fence: self.replica.fence(),
             records: ReadPlan::memory(chunks, answer.rest),
             unresolved: None,
+            may_find_pointers: false,
             aborted: (isolation == Isolation::LastStable)
                 .then(|| AbortedPlan::among(&read.footer.aborted, from, read.end)),
         }));

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use env::Disk;
+use records::{BatchHeader, HEADER_SIZE};
 use types::{NextOffset, Offset, knob, mutant};
 
 use crate::error::ReadError;
@@ -46,6 +47,27 @@ impl ReadResult {
     fn new(chunks: Vec<Bytes>) -> ReadResult {
         let bytes = chunks.iter().map(Bytes::len).sum();
         ReadResult { chunks, bytes }
+    }
+
+    /// The header of each batch.
+    pub fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+        let mut chunks = self.chunks.iter();
+        let (mut chunk, mut skip): (&[u8], usize) = (&[], 0);
+        std::iter::from_fn(move || {
+            let (mut head, mut filled) = ([0; HEADER_SIZE], 0);
+            while filled < HEADER_SIZE {
+                while skip >= chunk.len() {
+                    skip -= chunk.len();
+                    chunk = chunks.next()?;
+                }
+                let count = (HEADER_SIZE - filled).min(chunk.len() - skip);
+                head[filled..filled + count].copy_from_slice(&chunk[skip..skip + count]);
+                (filled, skip) = (filled + count, skip + count);
+            }
+            let header = BatchHeader::parse(&head).ok()?;
+            skip += header.total_size() - HEADER_SIZE;
+            Some(header)
+        })
     }
 }
 

@@ -12,8 +12,6 @@
 
 use env::Disk;
 use partition::{AbortedTransaction, ProducerState};
-use records::BatchHeader;
-use records::layout::HEADER_SIZE;
 use types::{NextOffset, Offset, mutant};
 
 use crate::error::ReadError;
@@ -118,7 +116,10 @@ impl<D: Disk> AbortedPlan<D> {
         if self.closed.is_empty() && self.active.is_empty() {
             return Ok(out);
         }
-        let upto = end_of_read(read).unwrap_or(self.upto);
+        let upto = read
+            .headers()
+            .last()
+            .map_or(self.upto, |it| it.next_offset());
         // The plan did not know where the read ends.
         for plan in self.closed.iter().filter(|it| it.row().unstable < upto.0) {
             out.extend(overlapping(&plan.index().await?.txns, self.from, upto));
@@ -136,33 +137,4 @@ fn overlapping(
 ) -> impl Iterator<Item = TxnEntry> {
     let first = entries.partition_point(|entry| entry.last_offset < from.0);
     (entries[first..].iter().copied()).filter(move |entry| entry.first_offset < upto.0)
-}
-
-/// The end of the last batch of a read. Batches can be split between two chunks.
-fn end_of_read(read: &ReadResult) -> Option<NextOffset> {
-    let mut end = None;
-    let mut chunks = read.chunks.iter();
-    // The rest of a batch from an earlier chunk, and the start of a header that was split.
-    let (mut skip, mut head) = (0usize, Vec::with_capacity(HEADER_SIZE));
-    let mut chunk: &[u8] = chunks.next()?;
-    loop {
-        if skip >= chunk.len() {
-            skip -= chunk.len();
-            match chunks.next() {
-                Some(next) => chunk = next,
-                None => return end,
-            }
-            continue;
-        }
-        chunk = &chunk[skip..];
-        let missing = (HEADER_SIZE - head.len()).min(chunk.len());
-        head.extend_from_slice(&chunk[..missing]);
-        skip = missing;
-        if head.len() == HEADER_SIZE {
-            let header = BatchHeader::parse(&head).ok()?;
-            end = Some(header.next_offset());
-            skip += header.total_size() - HEADER_SIZE;
-            head.clear();
-        }
-    }
 }

@@ -208,6 +208,14 @@ impl Replication {
         Ok(())
     }
 
+    /// The action FollowBucket: an elected replica cuts its log at `to`, where the bucket ends, because the
+    /// bucket's history outdates the rest. The host checks that no committed record goes.
+    pub fn follow_bucket(&mut self, me: Node, to: i64) {
+        if let Some(replica) = self.replicas.get_mut(&me) {
+            replica.owed = replica.owed.min(to);
+        }
+    }
+
     /// The fault `LoseDurableState`.
     pub(super) fn lose_log(&mut self, me: Node) {
         self.replicas.remove(&me);
