@@ -6,8 +6,9 @@ use std::process::Command;
 
 use ottla_sim::TraceOptions;
 use ottla_sim::campaign::Report;
+use ottla_sim::faults::ambush::{Ambush, Cue, Mark, Victim};
 use ottla_sim::faults::kinds::{CrashLoop, Kill};
-use ottla_sim::faults::{Planned, Target};
+use ottla_sim::faults::{Fault, Planned, Target};
 use ottla_sim::known::Known;
 use ottla_sim::run::run_scenario;
 use ottla_sim::scenario::{Ending, WorldFaults};
@@ -50,7 +51,11 @@ fn with_faults(faults: Vec<Planned>) -> Scenario {
     let drawn = (0..).map(|seed| swarm::draw_with(seed, one_node));
     let found = drawn.into_iter().find(|scenario| {
         let mild = !scenario.world.damage && !scenario.world.disk_errors;
-        mild && scenario.groups.len() == 1
+        let is_plain = scenario.pipeline.is_none()
+            && scenario.queue.is_none()
+            && scenario.bucket.is_none()
+            && scenario.teams.is_empty();
+        mild && is_plain && scenario.groups.len() == 1
     });
     let mut scenario = found.expect("there are enough seeds");
     scenario.world = WorldFaults::default();
@@ -76,6 +81,36 @@ fn a_crash_loop_crashes_what_has_come_up() {
     assert_eq!(outcome.failure, None);
     // The first crash does not count as a loop.
     assert_eq!(outcome.exercised.get("crash-loop"), Some(&4));
+}
+
+#[test]
+fn a_fault_waits_for_a_named_point() {
+    // Only the restart after the first kill reaches the point.
+    let point = Mark::named("a broker registers again before it was fenced");
+    let planned = |at_ms, fault| Planned {
+        at_ms,
+        on: Target::All,
+        fault,
+    };
+    let ambush = Fault::Ambush(Ambush {
+        cue: Cue::Point(point.unwrap()),
+        skip: 0,
+        hold_ms: 0,
+        delay_ms: 0,
+        victim: Victim::Actor,
+        fault: Some(Box::new(Kill { down_ms: 10 }.into())),
+    });
+    let faults = [
+        planned(0, ambush),
+        planned(500, Kill { down_ms: 10 }.into()),
+    ];
+    for (count, kills) in [(1, None), (2, Some(&2))] {
+        let scenario = with_faults(faults[..count].to_vec());
+        let scenario = Scenario::from_toml(&scenario.to_toml()).unwrap();
+        let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
+        assert_eq!(outcome.failure, None);
+        assert_eq!(outcome.exercised.get("kill"), kills);
+    }
 }
 
 #[test]

@@ -58,8 +58,16 @@ fn read(dir: &Path, name: &str) -> String {
 #[test]
 fn a_recording_changes_nothing_and_pairs_the_messages() {
     let mut families = BTreeSet::new();
-    // Seed 7 has transactions, and seed 18 has logins.
-    for scenario in [0, 7, 18].map(swarm::draw) {
+    let draw = |(nodes, transactions, secure)| {
+        let given = swarm::Given {
+            nodes: Some(nodes),
+            transactions,
+            secure,
+            ..swarm::Given::default()
+        };
+        swarm::draw_with(0, given)
+    };
+    for scenario in [(3, false, false), (1, true, false), (2, false, true)].map(draw) {
         let (plain, _) = run_scenario(&scenario, TraceOptions::default());
         let (recorded, recording) = record(&scenario);
         assert_eq!(recorded.fingerprint, plain.fingerprint);

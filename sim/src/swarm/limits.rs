@@ -4,6 +4,7 @@
 //! is drawn without a change here. Each has its own random numbers.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use metadata::configs::{self, ConfigKey, Kind, Scope, Status, Valid};
 use types::knobs::KNOBS;
@@ -29,27 +30,35 @@ const LEFT_OUT: &[&str] = &[
     "socket.send.", "socket.receive.", "sasl.", "authentication.", "telemetry.", "delegation.",
 ];
 
+static BROKER_KEYS: LazyLock<Vec<&ConfigKey>> = LazyLock::new(|| drawn_keys(Scope::Broker));
+static TOPIC_KEYS: LazyLock<Vec<&ConfigKey>> = LazyLock::new(|| drawn_keys(Scope::Topic));
+
 pub(super) fn shrink_settings(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let (salt, ppm) = (rng.word(), rng.magnitude(50_000, 400_000) as u32);
-    shrink(Scope::Broker, salt, ppm, &mut scenario.cluster.configs);
+    shrink(&BROKER_KEYS, salt, ppm, &mut scenario.cluster.configs);
     if scenario.tenants.is_some() {
         // A quota mutes a connection for at most this time.
         scenario.cluster.configs.remove("connections.max.idle.ms");
     }
     for topic in &mut scenario.topics {
-        shrink(Scope::Topic, rng.word(), ppm, &mut topic.configs);
+        shrink(&TOPIC_KEYS, rng.word(), ppm, &mut topic.configs);
     }
 }
 
 /// A setting that a feature has chosen stays as it is.
-fn shrink(scope: Scope, salt: u64, ppm: u32, configs: &mut BTreeMap<String, String>) {
-    for key in configs::keys(scope).iter().filter(|it| is_drawn(it)) {
+fn shrink(keys: &[&ConfigKey], salt: u64, ppm: u32, configs: &mut BTreeMap<String, String>) {
+    for key in keys {
         let rng = &mut Mixer::new(salt).with(key.name).stream();
         if rng.chance(ppm) {
             let value = || text(tiny_value(rng, key));
             configs.entry(text(key.name)).or_insert_with(value);
         }
     }
+}
+
+fn drawn_keys(scope: Scope) -> Vec<&'static ConfigKey> {
+    let keys = configs::keys(scope).iter().copied();
+    keys.filter(|it| is_drawn(it)).collect()
 }
 
 fn is_drawn(key: &ConfigKey) -> bool {
