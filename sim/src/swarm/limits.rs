@@ -72,7 +72,9 @@ fn tiny_value(rng: &mut ChaCha8Rng, key: &ConfigKey) -> i64 {
     let has = |word| key.name.split('.').any(|it| it == word);
     let (low, high) = match () {
         () if has("rate") || has("second") => (20_000, 500_000),
-        () if has("ms") && (has("timeout") || has("idle")) => (700, 3_000),
+        // A request that is still being served counts as idle, so its client must have given up before.
+        () if has("idle") => (2_500, 5_000),
+        () if has("ms") && has("timeout") => (700, 3_000),
         () if has("ms") => (100, 2_000),
         () if has("bytes") || has("size") => (100, 20_000),
         // A flush after each record would make a topic synced, and the checks would not know.

@@ -1,19 +1,32 @@
-//! Stories about transactions and share groups.
+//! Stories about groups, transactions and share groups.
 
+use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::steps::{calm_down, is_plain, isolate, node, operate, plan, set, set_replicas};
+use super::steps::{ambush, calm_down, is_plain, isolate, node, operate, plan, set, set_replicas};
 use super::{Plot, Story};
-use crate::faults::kinds::{CutLink, KillClient, Partition};
+use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::kinds::{
+    CleanRestart, CutLink, Kill, KillClient, Partition, PowerLoss, StallDisk,
+};
 use crate::faults::{Direction, Fault, Target};
-use crate::scenario::{Operation, Role, Scenario};
+use crate::scenario::{Operation, Role, Scenario, Team};
 use crate::swarm::clients::make_room;
 use crate::swarm::pipeline::{self, Focus};
-use crate::swarm::queue;
+use crate::swarm::{queue, text};
 use crate::workloads::pipeline::Pipeline;
 use crate::workloads::queue::Queue;
 
 pub(super) const STORIES: &[Story] = &[
+    Story {
+        name: "uncommitted-marker",
+        about: "a leader restarts while a marker is not committed",
+        nodes: 3,
+        plot: Plot::Told {
+            suits: has_two_brokers,
+            tell: restart_at_a_marker,
+        },
+    },
     Story {
         name: "wrong-brokers",
         about: "a quiet broker is cut off, and a client asks it after its successor",
@@ -21,6 +34,24 @@ pub(super) const STORIES: &[Story] = &[
         plot: Plot::Told {
             suits: has_two_brokers,
             tell: ask_wrong_brokers,
+        },
+    },
+    Story {
+        name: "late-joins",
+        about: "static members miss rebalances, and stay in their group",
+        nodes: 1,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: delay_joins,
+        },
+    },
+    Story {
+        name: "stalled-queue",
+        about: "the disk of a busy queue stalls for longer than a lock",
+        nodes: 1,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: stall_a_queue,
         },
     },
     Story {
@@ -32,12 +63,51 @@ pub(super) const STORIES: &[Story] = &[
             tell: hide_a_term,
         },
     },
+    Story {
+        name: "late-share-state",
+        about: "requests to a share coordinator arrive after their repetitions",
+        nodes: 3,
+        plot: Plot::Told {
+            suits: has_two_brokers,
+            tell: delay_share_state,
+        },
+    },
 ];
 
 /// Node 1 is the controller, and the other two have a replica of everything.
 fn has_two_brokers(scenario: &Scenario) -> bool {
     let cluster = &scenario.cluster;
     is_plain(scenario) && cluster.nodes[0].role == Role::Controller && cluster.replicas() == 2
+}
+
+/// The coordinator dies as it sends a marker, so the other broker cannot commit it. That one restarts,
+/// and leads with an ISR below the minimum.
+fn restart_at_a_marker(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let pipeline = add_transactions(rng, scenario);
+    (pipeline.sentry, pipeline.straggler, pipeline.bookkeeper) = (true, false, false);
+    (pipeline.partitions, pipeline.pause_ms_max) = (1, 100);
+    pipeline.mischief_ppm = 50_000;
+    scenario.storm_ms = 4_000;
+    set_replicas(scenario, 2, 2);
+    set(scenario, "transaction.state.log.num.partitions", 2);
+    let (at_ms, cue) = (
+        rng.between(300, 800),
+        Cue::Request(ApiKey::WRITE_TXN_MARKERS.0),
+    );
+    let down_ms = rng.between(1_500, 2_500);
+    let kill = ambush(cue, Victim::Actor, Kill { down_ms }.into());
+    let restart = CleanRestart {
+        down_ms: 10,
+        patience_ms: rng.between(100, 500) as i64,
+    }
+    .into();
+    let restart = Ambush {
+        delay_ms: rng.between(20, 200),
+        ..ambush(cue, Victim::Receiver, restart)
+    };
+    for it in [kill, restart] {
+        plan(scenario, at_ms, Target::All, Fault::Ambush(it));
+    }
 }
 
 /// Only the end of its session replaces the broker. So it must have noticed by then that it is cut off.
@@ -53,6 +123,83 @@ fn ask_wrong_brokers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     set(scenario, "replica.fetch.wait.max.ms", 200);
     let (at_ms, broker) = (rng.between(1_000, 4_000), node(2 + rng.below(2) as i32));
     plan(scenario, at_ms, broker, isolate(scenario.storm_ms));
+}
+
+/// A rebalance ends long before a session does. So it goes on with the old subscription of a static member.
+fn delay_joins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    make_room(scenario);
+    calm_down(scenario);
+    scenario.storm_ms = 30_000;
+    scenario.topics[0].partitions = rng.between(16, 24) as i32;
+    let (members, session_ms) = (rng.between(5, 6), rng.between(800, 1_500));
+    scenario.teams = vec![Team {
+        id: "team".to_owned(),
+        topic: 0,
+        members: members as u32,
+        fixed: true,
+        rack: None,
+        cooperative: true,
+        session_ms,
+        rebalance_ms: rng.between(session_ms / 8, session_ms / 3),
+        commit_ms: 1_000,
+        poll_records_max: 10,
+        // A member that returns gets its partitions back, and its subscription does not name them.
+        leave_ppm: rng.between(80_000, 140_000) as u32,
+        sleep_ppm: rng.between(35_000, 50_000) as u32,
+    }];
+    for _ in 0..50 {
+        let fault = Partition {
+            // The client that makes the topics comes first.
+            client: 1 + rng.below(members) as usize,
+            ms: rng.between(session_ms / 4, session_ms * 3 / 4),
+            to_broker: rng.coin(),
+            from_broker: true,
+        }
+        .into();
+        plan(scenario, rng.below(scenario.storm_ms), Target::All, fault);
+    }
+}
+
+/// Acknowledgements and reads wait for the disk, while other records can be delivered.
+fn stall_a_queue(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let queue = add_queue(rng, scenario, 12_000);
+    (queue.partitions, queue.greedy) = (queue.partitions.max(2), true);
+    if queue.by_key {
+        // A key goes on only when a worker finishes its task.
+        (queue.mischief_ppm, queue.pause_ms_max) = (50_000, 100);
+    } else {
+        // Last deliveries and dead letters are under way, perhaps during a reset.
+        (queue.mischief_ppm, queue.delivery_limit, queue.workers) = (600_000, 3, 4);
+        queue.letters_wait |= queue.reset.is_some();
+        // A fetch has records of one partition, and waits for the read of another.
+        (queue.partitions, queue.transactions) = (rng.between(3, 5) as i32, false);
+        (queue.lock_ms, queue.pause_ms_max) = (1_000, rng.between(100, 200));
+    }
+    let power_loss_ppm = if queue.by_key { 900_000 } else { 100_000 };
+    if !queue.by_key {
+        set(scenario, "ottla.log.cache.bytes", 0);
+    }
+    scenario.world.buggify = true;
+    let mut at_ms = rng.between(200, 800);
+    while at_ms < scenario.storm_ms {
+        let (skip, ms) = (rng.below(6), rng.between(1_400, 2_400));
+        plan(
+            scenario,
+            at_ms,
+            Target::All,
+            at(Cue::Append, skip, 0, StallDisk { ms }.into()),
+        );
+        if rng.chance(power_loss_ppm) {
+            let fault = PowerLoss { down_ms: 10 }.into();
+            plan(
+                scenario,
+                at_ms,
+                Target::All,
+                at(Cue::Append, skip, rng.below(ms), fault),
+            );
+        }
+        at_ms += ms + rng.between(200, 800);
+    }
 }
 
 /// Some workers hold records of the old leader, which has nothing to write. Others cannot reach it, and
@@ -79,6 +226,22 @@ fn hide_a_term(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         }
         .into();
         plan(scenario, at_ms + 300, broker.clone(), cut);
+    }
+}
+
+/// A broker gives up on a request after five seconds, and sends it again on another connection.
+fn delay_share_state(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    add_queue(rng, scenario, 10_000).pause_ms_max = 500;
+    scenario.warm_up_ms = 0;
+    // Some share coordinator is on another node than the group's coordinator.
+    let key = "share.coordinator.state.topic.num.partitions".to_owned();
+    scenario.cluster.configs.insert(key, text(2));
+    for (api, skip) in [
+        (ApiKey::INITIALIZE_SHARE_GROUP_STATE, 0),
+        (ApiKey::WRITE_SHARE_GROUP_STATE, rng.below(40)),
+    ] {
+        let held = hold(Cue::Request(api.0), skip, rng.between(5_500, 8_000));
+        plan(scenario, 0, Target::All, held);
     }
 }
 
@@ -145,4 +308,26 @@ fn miss_metadata(ms: u64) -> Fault {
         peer: 0,
     }
     .into()
+}
+
+fn hold(cue: Cue, skip: u64, hold_ms: u64) -> Fault {
+    Fault::Ambush(Ambush {
+        cue,
+        skip: skip as u32,
+        hold_ms,
+        delay_ms: 0,
+        victim: Victim::Actor,
+        fault: None,
+    })
+}
+
+fn at(cue: Cue, skip: u64, delay_ms: u64, fault: Fault) -> Fault {
+    Fault::Ambush(Ambush {
+        cue,
+        skip: skip as u32,
+        hold_ms: 0,
+        delay_ms,
+        victim: Victim::Actor,
+        fault: Some(Box::new(fault)),
+    })
 }

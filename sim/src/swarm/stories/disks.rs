@@ -1,12 +1,17 @@
-//! Stories about the logs and the disk of one node.
+//! Stories about crashes, damage and the recovery of one node.
 
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles};
 use super::{Plot, Story};
-use crate::faults::kinds::{Isolate, Kill, LostSectors, PowerLoss, SlowDisk};
+use crate::cluster::has_full_disk;
+use crate::faults::ambush::Cue;
+use crate::faults::kinds::{
+    DiskFullForGood, Isolate, Kill, LostSectors, NoSpaceIn, PowerLoss, SlowDisk,
+};
 use crate::faults::{Direction, Fault, Target};
-use crate::scenario::{Consumer, Ending, Role, Scenario, Sending};
+use crate::scenario::{Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending};
+use crate::swarm::storage::{ambush, stall_an_append};
 use crate::swarm::text;
 
 pub(super) const STORIES: &[Story] = &[
@@ -38,12 +43,35 @@ pub(super) const STORIES: &[Story] = &[
         },
     },
     Story {
+        name: "replicas-return",
+        about: "replicas leave and return, and nodes crash while their logs are new",
+        nodes: 2,
+        plot: Plot::Told {
+            suits: |it| {
+                is_plain(it) && it.cluster.brokers().len() == 2 && it.cluster.min_isr() == 1
+            },
+            tell: return_replicas,
+        },
+    },
+    Story {
         name: "slow-readers",
         about: "reads of a replaced leader are still under way when it truncates",
         nodes: 3,
         plot: Plot::Told {
             suits: |it| is_plain(it) && !it.consumers.is_empty(),
             tell: read_slowly,
+        },
+    },
+    Story {
+        name: "no-room",
+        about: "a full disk takes back new segments, or loses the space that the reserve has freed",
+        nodes: 1,
+        plot: Plot::Told {
+            suits: |it| is_plain(it) && has_full_disk(it),
+            tell: |rng, scenario| match rng.below(4) {
+                0 => take_back_segments(rng, scenario),
+                _ => fill_twice(rng, scenario),
+            },
         },
     },
 ];
@@ -159,6 +187,27 @@ fn fill_a_segment(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     (producer.value_bytes_max, producer.pause_ms_max) = (1, 0);
 }
 
+/// The journal still has the entries of a node's earlier log of the partition.
+fn return_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 4_000);
+    let cluster = &mut scenario.cluster;
+    (cluster.journal_bytes, cluster.second_log_dir) = (4 << 20, false);
+    scenario.world.quick_disk = true;
+    scenario.operator = Some(Operator {
+        operations: vec![Operation::Reassign],
+        pause_ms_max: rng.between(200, 600),
+    });
+    for _ in 0..2 {
+        let (at_ms, delay_ms) = (rng.between(1_000, 3_000), rng.magnitude(1, 10) - 1);
+        let down_ms = rng.magnitude(1, 100);
+        let crash = match rng.coin() {
+            true => Kill { down_ms }.into(),
+            false => PowerLoss { down_ms }.into(),
+        };
+        (scenario.faults).push(ambush(at_ms, (Cue::EmptyLog, 0), delay_ms, crash));
+    }
+}
+
 /// The disk of a leader that is cut off becomes very slow, just before the leader returns.
 fn read_slowly(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let session_ms = scenario.cluster.number("broker.session.timeout.ms");
@@ -206,4 +255,38 @@ fn read_slowly(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
     .into();
     plan(scenario, at_ms + ms - 300, Target::Nodes(vec![2, 3]), slow);
+}
+
+/// The disk is full again before any record is deleted.
+fn fill_twice(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    // Each fault looks every 50 ms whether there is enough to delete.
+    for at_ms in [0, rng.between(15, 35)] {
+        let bytes_left = rng.magnitude(1, 1_000) - 1;
+        plan(
+            scenario,
+            at_ms,
+            Target::All,
+            DiskFullForGood { bytes_left }.into(),
+        );
+    }
+}
+
+/// The producers send their batches again in another order.
+fn take_back_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 4_000);
+    scenario.cluster.segment_bytes_max = rng.between(1_500, 2_500) as u32;
+    scenario.world.quick_disk = true;
+    let producer = Producer {
+        sending: Sending::Insistent,
+        codec: 0,
+        value_bytes_max: 300,
+        pause_ms_max: 250,
+        ..scenario.producers[0].clone()
+    };
+    scenario.producers = vec![producer; 8];
+    for _ in 0..3 {
+        let topic = text("load");
+        stall_an_append(rng, scenario, NoSpaceIn { topic }.into());
+    }
 }

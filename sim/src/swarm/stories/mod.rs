@@ -1,7 +1,7 @@
 //! Chains of events that the general swarm almost never forms, and scenarios that one check needs.
 //!
 //! A story takes a random scenario that suits it, and plans its own faults and clients there. The settings, the
-//! times and the schedule stay random, and the usual checks judge the run. The stories take turns in every tenth seed.
+//! times and the schedule stay random, and the usual checks judge the run. The stories take turns in every eighth seed.
 //! A preset only requires some features, and takes no turn.
 
 mod coordinators;
@@ -73,7 +73,7 @@ pub(super) fn parser() -> impl TypedValueParser<Value = &'static Story> {
 
 /// The story that this seed tells in the general swarm, if any.
 pub(super) fn of_seed(seed: u64) -> Option<&'static Story> {
-    let turn = (seed % 10 == 4).then_some(seed / 10)?;
+    let turn = (seed % 8 == 4).then_some(seed / 8)?;
     told().nth((turn % told().count() as u64) as usize)
 }
 

@@ -95,6 +95,15 @@ pub(super) const STORIES: &[Story] = &[
         },
     },
     Story {
+        name: "busy-operator",
+        about: "replicas move, while records are deleted or changes of the ISR are late",
+        nodes: 3,
+        plot: Plot::Told {
+            suits: is_plain,
+            tell: move_replicas,
+        },
+    },
+    Story {
         name: "deposed-leader",
         about: "a leader is cut off at an append, and later leads again",
         nodes: 3,
@@ -405,6 +414,21 @@ fn retry_damaged_batches(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // The other replica joins the ISR before the leader's periodic check. The resignation comes after that.
     set(scenario, "replica.fetch.wait.max.ms", rng.between(20, 100));
     hold_isr_changes(rng, scenario, at_ms + 600, 1..2);
+}
+
+/// Either the batches of slow producers are deleted before a new replica leads. Or the operator is faster than
+/// the changes of the ISR.
+fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    use Operation::{ChangeSettings, DeleteRecords, Reassign};
+    pair_of_brokers(rng, scenario, 1);
+    write_one_partition(scenario, 5_000, rng.between(1_000, 3_000));
+    let pause_ms_max = rng.magnitude(100, 400);
+    if rng.coin() {
+        insist(scenario, 8);
+        return operate(scenario, &[Reassign, DeleteRecords], pause_ms_max);
+    }
+    operate(scenario, &[Reassign, ChangeSettings], pause_ms_max);
+    hold_isr_changes(rng, scenario, 0, 0..10);
 }
 
 /// The leader's last batches reach no follower. Either their producer is cut off until the leader is back,
