@@ -355,6 +355,12 @@ impl Inner {
                         format!("{} has {head:?}, but {why}", show(at))
                     });
                     if let Ok(found) = found {
+                        // A leader that starts anew would acknowledge the retry of a batch that it lacks.
+                        let mut rows = found.manifest.producers.iter();
+                        let late = rows.find(|it| !it.last_offset.is_before(head.end));
+                        self.judge.check("O5", late.is_none(), || {
+                            format!("the manifest of {} has {late:?}, after {head:?}", show(at))
+                        });
                         self.check_chunks(&mut tiers, &objects, (at, head), &found.chunks);
                     }
                 }

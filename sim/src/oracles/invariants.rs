@@ -304,7 +304,7 @@ pub const INVARIANTS: &[Invariant] = &[
     invariant("O4", "pointers-stay-inside",
         "No client gets a pointer, and no leader appends one whose object the bucket lacks."),
     invariant("O5", "bucket-gives-producers",
-        "A leader that starts anew after the records in the bucket knows their producers."),
+        "A leader that starts anew after the records in the bucket knows their producers, and no later batch."),
     invariant("O6", "bucket-revives-no-key",
         "The newest record of a key in the bucket is never older than an acknowledged update that the bucket covers."),
     invariant("O7", "snapshot-is-a-prefix",
