@@ -41,7 +41,7 @@ pub async fn run(client: Client) {
             client.history.exercised("partition-audited");
         }
     }
-    for group in &scenario.groups {
+    'groups: for group in &scenario.groups {
         let Some(topic) = client.history.topic(&scenario.topics[group.topic].name) else {
             continue;
         };
@@ -52,7 +52,8 @@ pub async fn run(client: Client) {
                 tries += 1;
                 if tries > 3 && client.history.lock().harmed_groups().any {
                     client.history.exercised("commit-unreadable");
-                    break;
+                    // Its other offsets are in the same log, and each would take as long to fail.
+                    continue 'groups;
                 }
                 client.sleep_ms(100).await;
             }

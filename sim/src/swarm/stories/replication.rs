@@ -120,6 +120,7 @@ pub(super) const STORIES: &[Story] = &[
             suits: |it| {
                 !it.world.damage
                     && it.tenants.is_none()
+                    && it.queue.is_none()
                     && (it.pipeline.as_ref().and_then(|it| it.group.as_ref()))
                         .is_some_and(|it| it.copies)
             },
