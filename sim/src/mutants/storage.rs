@@ -208,6 +208,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "recovery replaces a sound index of aborted transactions by one that lacks some"),
     bug("STO-late-rename", "storage", &["L6", "V1", "V5"], "storage",
         "the deletion of a closed log renames the directory of a new topic with that name"),
+    bug("STO-stray-without-segments", "storage", &["L6"], "",
+        "a flipped bit in `partition.metadata` sets a log aside whose records are in no segment"),
     bug("STO-upkeep", "storage", &["A0", "R2", "L6", "V1", "L9"], "storage, specs",
         "a job that must run alone runs beside upkeep"),
     bug("STO-upkeep/b", "storage", &["L6", "V1", "L9"], "storage, specs",

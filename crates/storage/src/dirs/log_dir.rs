@@ -77,8 +77,9 @@ pub(crate) async fn read_state<D: Disk>(
 }
 
 /// Whether the directory belongs to another topic. `found` is the topic id in `partition.metadata`.
-/// If the directory has records, `log-state` must have the same id. Otherwise one of the two files
-/// may be damaged, and renaming the directory would replace the log by an empty one.
+/// `log-state` must have the same id, unless a crash has left neither it nor a segment. Otherwise one of
+/// the two files may be damaged, and renaming the directory would replace the log by an empty one.
+/// A log without segments can have its records in the journal or in the bucket.
 ///
 /// # Errors
 /// The disk fails.
@@ -88,7 +89,11 @@ pub async fn is_anothers<D: Disk>(disk: &D, dir: &Path, found: Uuid) -> Result<b
         let name = names::parse_segment_file(&entry.name);
         name.is_some_and(|(_, suffix)| suffix == names::LOG)
     };
-    Ok(!entries.iter().any(is_segment) || id_by_state(disk, dir).await? == Some(found))
+    let has_segments = entries.iter().any(is_segment);
+    if !has_segments && types::mutant!("STO-stray-without-segments") {
+        return Ok(true);
+    }
+    Ok((id_by_state(disk, dir).await?).map_or(!has_segments, |id| id == found))
 }
 
 /// Durably renames the directory of a log without a known partition. The node deletes it later only

@@ -124,6 +124,21 @@ fn records_make_way_only_if_both_files_say_that_they_are_anothers() {
 }
 
 #[test]
+fn a_log_without_segments_is_not_anothers_for_a_damaged_topic_id() {
+    let (disk, logs) = node();
+    let dir = open(&logs, 1).unwrap().dir().to_path_buf();
+    let is_anothers = |id| {
+        now(ottla_storage::log_dir::is_anothers(
+            &disk,
+            &dir,
+            Uuid([id; 16]),
+        ))
+    };
+    assert!(!is_anothers(3).unwrap(), "`log-state` contradicts this id");
+    assert!(is_anothers(1).unwrap());
+}
+
+#[test]
 fn a_log_with_the_state_of_another_topic_is_not_replaced() {
     let state = data().join("orders-0/log-state");
     let (other, logs) = node();
