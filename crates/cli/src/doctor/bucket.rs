@@ -15,6 +15,8 @@ use super::cluster::brokers;
 const CHECK: &str = "bucket";
 /// An upload that has been due for longer is worth a warning.
 const LATE_MS: u64 = 300_000;
+/// A floor rises after about two intervals of uploads, so half an hour is normal.
+const FLOOR_MS: u64 = 3_600_000;
 
 pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
     let mut all = BTreeMap::new();
@@ -55,8 +57,21 @@ pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> R
                 next,
             );
         }
+        if let Some(why) = &status.diskless.failure {
+            let what = format!("broker {id} cannot upload the records of diskless topics: {why}");
+            let next = "their producers retry meanwhile, unless ottla.diskless.fallback=true lets them use the disks";
+            checks.fail(CHECK, what, next);
+        }
         for (key, why) in &status.broken_objects {
-            let next = "`ottla objects verify` names its records: bring the object back, or delete them with `ottla topic trim`";
+            // A folder is named if it lacks the cluster's metadata.
+            let next = match key.ends_with('/') {
+                true => {
+                    "give all nodes the same bucket and endpoint; a folder must be one that they share"
+                }
+                false => {
+                    "`ottla objects verify` names its records: bring the object back, or delete them with `ottla topic trim`"
+                }
+            };
             checks.fail(CHECK, format!("broker {id}: the object {key} {why}"), next);
         }
         for (partition, why) in &status.stuck_uploads {
@@ -73,6 +88,17 @@ pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> R
             let next = "the disks fill up meanwhile: check the bandwidth and remote.log.manager.copy.max.bytes.per.second";
             checks.warn(CHECK, what, next);
         }
+    }
+    let holders = all
+        .values()
+        .filter_map(|it| it.diskless.floor_holder.as_ref());
+    if let Some((partition, ms)) = holders.max_by_key(|it| it.1).filter(|it| it.1 > FLOOR_MS) {
+        let (partition, minutes) = (name(partition), ms / 60_000);
+        let what = format!(
+            "for {minutes} minutes, {partition} has kept the shared objects of all diskless topics from being deleted"
+        );
+        let next = "check that it has a leader, enough replicas in sync, no hanging transaction and no stuck upload";
+        checks.warn(CHECK, what, next);
     }
     if checks.0.len() == before {
         let requests = || all.values().flat_map(|it| &it.requests);

@@ -17,8 +17,9 @@ use super::{Location, failure, open};
 
 /// Give the consumer groups of a restored cluster their offsets from the bucket.
 ///
-/// Run it after `ottla objects restore` and the start of the node, and before the consumers. The offsets are from before
-/// the lost records, so a group can repeat work, and skips none. Offsets that a group already has stay.
+/// Run it after `ottla objects restore` and the start of the node, and before the consumers. The offsets are one
+/// interval of uploads older than the metadata, so a group repeats the work whose results are lost, unless their upload
+/// was late or their topic is local. Offsets that a group already has stay.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -5,11 +5,11 @@ mod restore;
 mod usage;
 mod verify;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::exit::{self, Exit, Failure};
-use admin::output::{self, Output, Time};
+use admin::output::{self, Output, Time, tell};
+use admin::when;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use env::Env;
@@ -61,6 +61,10 @@ struct Location {
     /// Only the cluster with this space, as `ottla objects usage` shows it.
     #[arg(long, value_name = "SPACE", value_parser = parse_space)]
     space: Option<Uuid>,
+    /// Use the metadata as they were at this time, such as `-10m` or `2026-01-31T12:00:00Z`. The bucket keeps those of the
+    /// last hour [default: the newest].
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    at: Option<i64>,
     #[command(flatten)]
     sources: Sources,
 }
@@ -69,6 +73,10 @@ fn parse_space(text: &str) -> Result<Uuid, &'static str> {
     let digits = text.trim_end_matches('/').trim_start_matches(key::PREFIX);
     let space = key::parse_hex(digits).filter(|_| digits.len() == 32);
     space.ok_or("a space has 32 hex digits; `ottla objects usage` lists them")
+}
+
+fn parse_time(text: &str) -> Result<i64, String> {
+    when::timestamp_ms(text, jiff::Timestamp::now())
 }
 
 impl Location {
@@ -83,17 +91,31 @@ impl Location {
         self.space.map_or(key::PREFIX.to_owned(), key::folder_of)
     }
 
+    /// `snapshots` are those of one space, the oldest first. The objects of each are kept as long as it is.
+    async fn newest_sound(
+        &self,
+        bucket: &Bucket,
+        snapshots: &[SnapshotKey],
+    ) -> Result<Option<(SnapshotKey, Image)>> {
+        let is_in_time = |key: &&SnapshotKey| self.at.is_none_or(|at| key.written_at.0 <= at);
+        for key in snapshots.iter().rev().filter(is_in_time) {
+            match bucket.read_snapshot(*key).await {
+                Ok(image) => return Ok(Some((*key, image))),
+                Err(error @ TierError::Broken { .. }) => tell!("{error}; trying older metadata"),
+                Err(error) => bail!(failure(error)),
+            }
+        }
+        Ok(None)
+    }
+
     /// The newest metadata of the one cluster that is meant. That is never the cluster with the id `except`.
     async fn newest(&self, bucket: &Bucket, except: Option<&str>) -> Result<(SnapshotKey, Image)> {
         let prefix = self.space.map_or(key::PREFIX.to_owned(), key::snapshots_of);
         let snapshots = bucket.snapshots(&prefix).await.map_err(failure)?;
-        let newest = BTreeMap::from_iter(snapshots.into_iter().map(|it| (it.space, it)));
         let mut found = Vec::new();
-        for key in newest.into_values() {
-            let image = bucket.read_snapshot(key).await.map_err(failure)?;
-            if except != Some(image.cluster_id().as_str()) {
-                found.push((key, image));
-            }
+        for of_space in snapshots.chunk_by(|a, b| a.space == b.space) {
+            let newest = self.newest_sound(bucket, of_space).await?;
+            found.extend(newest.filter(|(_, it)| except != Some(it.cluster_id().as_str())));
         }
         if found.len() > 1 {
             let each = |(key, image): &(SnapshotKey, Image)| {
@@ -111,7 +133,12 @@ impl Location {
                 Some(_) => "the bucket has no metadata of an earlier cluster",
                 None => "the bucket has no metadata of such a cluster",
             };
-            let next = "check the URL with its prefix; a cluster uploads its metadata once it has a tiered topic";
+            let next = match self.at {
+                Some(_) => "choose a later time for --at, or leave it out",
+                None => {
+                    "check the URL with its prefix; a cluster uploads its metadata once it has a tiered topic"
+                }
+            };
             bail!(Failure::new(Exit::NotFound, what).next(next));
         };
         Ok(one)

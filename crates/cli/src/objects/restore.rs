@@ -105,9 +105,10 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
             image.cluster_id()
         );
         tell!(
-            "next: start it with the same ottla.objects.url, and run `ottla objects restore-groups URL --space {}` \
+            "next: start it with the same ottla.objects.url, and run `ottla objects restore-groups URL --space {} --at {}` \
              before any consumer; then add nodes with `--join`, and replicas",
-            tier::key::hex(key.space)
+            tier::key::hex(key.space),
+            key.written_at.0
         );
     }
     Ok(if problems.is_empty() {

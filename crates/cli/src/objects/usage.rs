@@ -34,7 +34,7 @@ rows! {
         space: String => "SPACE",
         /// Id of the cluster.
         cluster_id: Option<String> => "CLUSTER",
-        /// Name of the topic, `(metadata)`, or `(deleted)`.
+        /// Name of the topic, `(deleted)`, `(metadata)`, or `(diskless)` for the objects that diskless topics share.
         topic: String => "TOPIC",
         /// Id of the topic.
         topic_id: Option<String>,
@@ -47,13 +47,20 @@ rows! {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Owner {
+    Metadata,
+    Diskless,
+    Topic(Uuid),
+}
+
 pub(super) fn run(args: &ShowUsage, output: Output) -> Result<Exit> {
     let settings = args.location.settings(&[])?;
     let rows = connect::run(None, async |env, _| {
         let bucket = open(&env, &settings)?;
         let (prefix, mut cursor) = (args.location.prefix(), Some(None));
-        let mut sums: BTreeMap<(Uuid, Option<Uuid>), (u64, u64)> = BTreeMap::new();
-        let mut newest = BTreeMap::new();
+        let mut sums: BTreeMap<(Uuid, Owner), (u64, u64)> = BTreeMap::new();
+        let mut snapshots: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
         while let Some(page) = bucket
             .list_page(&prefix, &mut cursor)
             .await
@@ -61,14 +68,13 @@ pub(super) fn run(args: &ShowUsage, output: Output) -> Result<Exit> {
         {
             for object in page {
                 let owner = match Key::parse(&object.key) {
-                    Some(Key::Object(key)) => (key.id.space, Some(key.partition.topic_id)),
+                    Some(Key::Object(key)) => (key.id.space, Owner::Topic(key.partition.topic_id)),
                     Some(Key::Snapshot(key)) => {
-                        let known = newest.entry(key.space).or_insert(key);
-                        *known = key.max(*known);
-                        (key.space, None)
+                        snapshots.entry(key.space).or_default().push(key);
+                        (key.space, Owner::Metadata)
                     }
-                    Some(Key::Shared(id)) => (id.space, None),
-                    Some(Key::Offsets(key)) => (key.space, None),
+                    Some(Key::Shared(id)) => (id.space, Owner::Diskless),
+                    Some(Key::Offsets(key)) => (key.space, Owner::Metadata),
                     None => continue,
                 };
                 let (objects, bytes) = sums.entry(owner).or_default();
@@ -76,11 +82,13 @@ pub(super) fn run(args: &ShowUsage, output: Output) -> Result<Exit> {
             }
         }
         let mut images = BTreeMap::new();
-        for (space, key) in newest {
-            images.insert(space, bucket.read_snapshot(key).await.map_err(failure)?);
+        for (space, mut keys) in snapshots {
+            keys.sort_unstable();
+            let newest = args.location.newest_sound(&bucket, &keys).await?;
+            images.extend(newest.map(|(_, image)| (space, image)));
         }
         let rows = (sums.into_iter())
-            .map(|((space, topic), sum)| row(space, images.get(&space), topic, sum));
+            .map(|((space, owner), sum)| row(space, images.get(&space), owner, sum));
         let mut rows = Vec::from_iter(rows);
         rows.sort_by(|a, b| (&a.space, &a.topic).cmp(&(&b.space, &b.topic)));
         Ok(rows)
@@ -89,24 +97,20 @@ pub(super) fn run(args: &ShowUsage, output: Output) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn row(
-    space: Uuid,
-    image: Option<&Image>,
-    topic_id: Option<Uuid>,
-    (objects, bytes): (u64, u64),
-) -> Usage {
+fn row(space: Uuid, image: Option<&Image>, owner: Owner, (objects, bytes): (u64, u64)) -> Usage {
+    let (topic_id, otherwise) = match owner {
+        Owner::Metadata => (None, "(metadata)"),
+        Owner::Diskless => (None, "(diskless)"),
+        // It can also be newer than the snapshot, by a minute.
+        Owner::Topic(id) => (Some(id), "(deleted)"),
+    };
     let topic = image
         .zip(topic_id)
         .and_then(|(image, id)| image.topic_by_id(id));
     Usage {
         space: key::hex(space),
         cluster_id: image.map(|it| it.cluster_id().to_string()),
-        topic: match (topic, topic_id) {
-            (Some(topic), _) => topic.name.to_string(),
-            // It can also be newer than the snapshot, by a minute.
-            (None, Some(_)) => "(deleted)".to_owned(),
-            (None, None) => "(metadata)".to_owned(),
-        },
+        topic: topic.map_or(otherwise, |it| &it.name).to_owned(),
         topic_id: topic_id.map(|it| it.to_string()),
         objects,
         stored_bytes: Size(bytes),

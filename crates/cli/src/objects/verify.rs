@@ -17,7 +17,8 @@ use super::{Location, REQUESTS_AT_ONCE, failure, open};
 
 /// Check that the bucket has each object that its newest metadata need.
 ///
-/// It reads the index of each object, and changes nothing. The exit code is 1 if an object is missing or damaged.
+/// It reads the index of each object, and changes nothing. The exit code is 1 if an object is missing or damaged. The
+/// newest records of diskless topics are left out until they are merged, because only the logs name their objects.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -85,7 +85,7 @@ function Bucket({ reports, node }) {
   if (rows.length === 0) return null;
   const total = (field, operation) => (it) => sum(it.bucket.requests.filter((one) => !operation || one.operation === operation).map((one) => one[field]));
   const troubles = ({ bucket }) => [
-    ...bucket.requests.map((it) => it.failure).filter(Boolean),
+    ...[...bucket.requests, bucket.diskless].map((it) => it.failure).filter(Boolean),
     ...bucket.broken_objects.map(([key, why]) => `The object ${key} ${why}`),
     ...bucket.stuck_uploads.map(([, why]) => why),
   ];

@@ -25,4 +25,17 @@ pub(super) fn write(text: &mut Text, bucket: &BucketStatus) {
     (text.gauge("ottla_objects_stuck_uploads", help)).set(bucket.stuck_uploads.len());
     let help = "Objects that reads have found missing or damaged, up to 20.";
     (text.gauge("ottla_objects_broken", help)).set(bucket.broken_objects.len());
+    let diskless = &bucket.diskless;
+    let help = "Memory for batches of diskless topics that wait for their upload.";
+    (text.gauge("ottla_diskless_buffer_bytes", help)).set(diskless.buffer_bytes);
+    let help = "Uploaded objects with batches of diskless topics.";
+    (text.counter("ottla_diskless_objects_total", help)).set(diskless.objects);
+    let help = "Bytes of uploaded objects with batches of diskless topics.";
+    (text.counter("ottla_diskless_object_bytes_total", help)).set(diskless.object_bytes);
+    let help =
+        "Batches of diskless topics that were refused, because the bucket was down or too slow.";
+    (text.counter("ottla_diskless_refused_batches_total", help)).set(diskless.refused_batches);
+    let help =
+        "Batches of diskless topics that went through the disks, because the bucket was down.";
+    (text.counter("ottla_diskless_fallback_batches_total", help)).set(diskless.fallback_batches);
 }
