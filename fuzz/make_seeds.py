@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Writes seeds/ from the golden files of crates/protocol and crates/records."""
+"""Writes seeds/ from the golden files of crates/protocol and crates/records, and from a bucket in tests/compat."""
 
 import pathlib
 import re
 import shutil
+import tarfile
 
 HERE = pathlib.Path(__file__).parent
 CRATES = HERE.parent / "crates"
@@ -138,6 +139,26 @@ def json_converter() -> None:
     put("json_converter", "envelope", f'{{"schema":{{"type":"struct","fields":[{fields}]}},"payload":{payload}}}'.encode())
 
 
+def bucket() -> None:
+    """The smallest object of each kind, and a pointer with the block that it names."""
+    with tarfile.open(HERE.parent / "tests/compat/data/objects-1/one-killed.tar.gz") as archive:
+        files = {it.name: file.read() for it in archive if (file := archive.extractfile(it))}
+
+    def smallest(suffix: str) -> bytes:
+        return min((data for name, data in files.items() if data and name.endswith(suffix) and name.startswith("bucket/")), key=len)
+
+    chunk = smallest(".chunk")
+    footer = len(chunk) - 4 - int.from_bytes(chunk[-4:])
+    for name, data in ("block", chunk[:footer]), ("footer", chunk[footer:-4]), ("manifest", smallest(".manifest")):
+        put("bucket_indexes", name, data)
+    for kind in "snapshot", "offsets":
+        put("bucket_snapshots", kind, smallest(f".{kind}")[:-4])
+    [pointer] = [data[:119] for name, data in files.items() if re.fullmatch(r"node-1/unmerged-0/0+\.log", name)]
+    [shared] = [data for name, data in files.items() if f"-{pointer[95:103].hex()}." in name]
+    start, size = int.from_bytes(pointer[103:107]), int.from_bytes(pointer[107:111])
+    put("pointers", "pointer", pointer + shared[start : start + size])
+
+
 if SEEDS.exists():
     shutil.rmtree(SEEDS)
 protocol()
@@ -147,3 +168,4 @@ login()
 schemas()
 pgoutput()
 json_converter()
+bucket()

@@ -59,6 +59,34 @@ fn a_backup_of_format_2_is_restored() {
     expected.iter().for_each(|it| await_rows(&node, it));
 }
 
+#[test]
+fn tiered_and_diskless_topics_after_a_kill() {
+    opens_whole("objects-1/one-killed");
+}
+
+#[test]
+fn a_bucket_alone_is_restored() {
+    let (dir, expected) = unpack("objects-1/one-killed");
+    fs::remove_dir_all(dir.join("data")).unwrap();
+    let url = format!("file://{}", dir.join("bucket").display());
+    let data = dir.join("data").display().to_string();
+    run(&["objects", "verify", &url, "--records"]).expect(0);
+    // A later snapshot that is damaged does not get in the way.
+    let space = fs::read_dir(dir.join("bucket")).unwrap().next().unwrap();
+    let damaged = format!("snapshots/{:020}-1-{:016}.snapshot", 1_000_000, 0);
+    fs::write(space.unwrap().path().join(&damaged), "OTSN").unwrap();
+    let restored = run(&["objects", "restore", &url, "--data", &data]);
+    assert!(restored.stderr.contains(&damaged), "{}", restored.stderr);
+    restored.expect(0);
+    let node = start(dir);
+    let merged = expected
+        .iter()
+        .filter(|it| !it.command.contains("unmerged"));
+    merged.for_each(|it| await_rows(&node, it));
+    let groups = node.ask(&["objects", "restore-groups", &url, "--output", "json"]);
+    assert_eq!(groups.json()[0]["restored"], 2);
+}
+
 #[cfg(feature = "simulator")]
 #[test]
 fn a_scenario_file_runs() {
@@ -128,8 +156,10 @@ fn start(dir: TempDir) -> Node {
         dir.join("server.properties"),
         dir.join("data/node-3").exists(),
     );
+    let bucket = Some(dir.join("bucket")).filter(|it| it.exists());
     Node::start_in(dir, |command| {
         command.arg("--config").arg(config);
+        command.args(bucket.map(|it| format!("-Xottla.objects.url=file://{}", it.display())));
         command.args(is_cluster.then_some("--nodes=3"));
     })
 }
