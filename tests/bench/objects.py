@@ -17,7 +17,15 @@ from types import SimpleNamespace
 from typing import Any
 
 sys.dont_write_bytecode = True
-from brokers import Brokers, Kafka, Ottla, parser_with_sides, plain_environment, sides_of, wait_for_the_disk
+from brokers import (
+    Brokers,
+    Kafka,
+    Ottla,
+    parser_with_sides,
+    plain_environment,
+    sides_of,
+    wait_for_the_disk,
+)
 from figures import number
 from turns import print_table
 
@@ -95,7 +103,7 @@ class Site:
         until(f"the records of {topic} leave the disks of {self.side.name}", lambda: offsets("earliest-local") == ends)
 
     def puts(self) -> int:
-        return sum(int(it) for page in self.metrics() for it in re.findall(r'^ottla_objects_requests_total\{operation="put"\} (\d+)', page, re.M))
+        return sum(int(it) for page in self.metrics() for it in re.findall(r'^ottla_objects_requests_total\{operation="put"\} (\d+)', page, re.MULTILINE))
 
     def metrics(self) -> list[str]:
         # The nodes take every second port.

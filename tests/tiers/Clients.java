@@ -47,6 +47,7 @@ public final class Clients {
         settings.put("application.id", "copier");
         settings.put("processing.guarantee", "exactly_once_v2");
         settings.put("commit.interval.ms", "500");
+        settings.put("transaction.timeout.ms", "60000");
         var builder = new StreamsBuilder();
         var text = Serdes.String();
         for (String topic : topics) {

@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import ExitStack
@@ -18,11 +19,22 @@ from nodes import LIMIT, Cluster, expect, ottla, until
 from run import conda_program, program
 from seaweedfs import KEY, SeaweedFS
 from support.broker import WORK
-from topics import HURRY, KINDS, await_bucket, bucket_checks, consume, create, describe, expect_lines, produce
+from topics import (
+    KINDS,
+    await_bucket,
+    bucket_checks,
+    consume,
+    create,
+    describe,
+    expect_lines,
+    hurry,
+    produce,
+)
 
 URL = "s3://events/cluster"
 PARTITIONS = 2
-FILLING = "x" * 1024
+# kcat reads its input in pieces of 1 KiB.
+FILLING = "x" * 256
 # The offset and the number of each record, by topic and partition.
 Logs = dict[tuple[str, int], list[tuple[int, int]]]
 
@@ -41,7 +53,7 @@ def expect_counting(who: str, logs: Logs) -> None:
 
 
 class Writer(threading.Thread):
-    """An idempotent kcat that gets 40 records a second for one partition."""
+    """An idempotent kcat that gets 16 records a second for one partition."""
 
     def __init__(self, bootstrap: str, at: tuple[str, int], log: Path, cleanup: ExitStack) -> None:
         super().__init__(daemon=True)
@@ -53,7 +65,7 @@ class Writer(threading.Thread):
 
     def run(self) -> None:
         assert self.process.stdin
-        while not self.ends.wait(0.1):
+        while not self.ends.wait(0.25):
             self.process.stdin.write("".join(f"{self.count + it} {FILLING}\n" for it in range(4)).encode())
             self.count += 4
         self.process.stdin.close()
@@ -70,7 +82,7 @@ class Story:
         program("kcat", "kcat")
         self.cleanup, self.cluster, self.new = cleanup, old, new
         for _ in range(3):
-            old.add().settings = [f"ottla.objects.url={URL}", *HURRY]
+            old.add().settings = [f"ottla.objects.url={URL}", *hurry(1000 if is_sample else 3000)]
         self.folder = WORK / "run" / old.name
         self.store = SeaweedFS(conda_program("weed", "seaweedfs"), self.folder / "store", "events")
         os.environ |= {"AWS_ACCESS_KEY_ID": KEY["accessKey"], "AWS_SECRET_ACCESS_KEY": KEY["secretKey"]}
@@ -98,6 +110,8 @@ class Story:
         counts = {(topic, it.at[1]): it.count for it in self.writers for topic in self.topics if topic.startswith(it.at[0])}
 
         def has_read(name: str) -> Logs | None:
+            # Parsing all output takes CPU time from the clients.
+            time.sleep(0.5)
             for client in self.readers[name] + self.others:
                 client.check()
             logs = parse(line for it in self.readers[name] for line in it.lines())
@@ -115,7 +129,7 @@ class Story:
         self.cluster.found()
         self.cluster.ask("topic create local")
         for topic in self.topics:
-            create(self.cluster, topic, topic.removesuffix("-copy"), f"-p {PARTITIONS}")
+            create(self.cluster, topic, topic.removesuffix("-copy"), f"-p {PARTITIONS} -c segment.ms=3000")
         for at in [(kind, partition) for kind in KINDS for partition in range(PARTITIONS)]:
             self.writers.append(Writer(self.cluster.bootstrap, at, self.folder / "writers.log", self.cleanup))
             self.writers[-1].start()
@@ -198,9 +212,9 @@ class Story:
 
         until("a snapshot with all uploads", has_snapshot)
         # The last records are acknowledged, but wait for their chunks.
-        self.cluster.ask("config set --all-brokers ottla.objects.chunk.ms=3600000")
+        self.cluster.ask("config set --all-brokers ottla.objects.chunk.ms=3600000 log.local.retention.ms=3600000")
         for topic in KINDS:
-            self.cluster.ask(f"topic alter {topic} --unset local.retention.ms --unset segment.ms")
+            self.cluster.ask(f"topic alter {topic} --unset segment.ms")
         for writer in self.writers:
             topic, partition = writer.at
             produce(self.cluster, topic, [f"{partition} {writer.count} {FILLING}"], "-p", str(partition))
@@ -218,7 +232,8 @@ class Story:
             common = len(log) if at[0] in KINDS else min(len(log), len(restored[at]))
             expect_lines(f"the offsets of {at} after the restore", restored[at][:common], log[:common])
         self.new.ask(f"objects restore-groups {URL}")
-        expect("the offsets of a group", [it["committed"] for it in self.new.ask("group describe billing")], [3] * len(self.writers))
+        [group] = self.new.ask("group describe billing")
+        expect("the offsets of a group", [it["committed"] for it in group["partitions"]], [3] * len(self.writers))
         expect("the local topic", consume(self.new, "local"), [])
         for topic in KINDS:
             end = len(restored[topic, 0])

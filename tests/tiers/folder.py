@@ -7,7 +7,17 @@ from pathlib import Path
 
 from nodes import Cluster, expect, ottla, until
 from support.broker import binary
-from topics import HURRY, KINDS, await_bucket, bucket_checks, consume, create, describe, expect_lines, produce
+from topics import (
+    KINDS,
+    await_bucket,
+    bucket_checks,
+    consume,
+    create,
+    describe,
+    expect_lines,
+    hurry,
+    produce,
+)
 
 
 def records(first: int, end: int) -> list[str]:
@@ -19,7 +29,7 @@ class Story:
         self.cluster, self.node = cluster, cluster.add()
         self.bucket: Path = self.node.folder / "bucket"
         self.url = f"file://{self.bucket}"
-        self.node.settings = [f"ottla.objects.url={self.url}", *HURRY]
+        self.node.settings = [f"ottla.objects.url={self.url}", *hurry(500)]
         cluster.found(("broker,controller",))
 
     def fill(self, name: str, count: int = 100) -> list[str]:
@@ -41,7 +51,7 @@ class Story:
             self.cluster.ask(f"topic alter {topic} -c local.retention.ms=1h")
             produce(self.cluster, topic, records(100, 200))
             expect_lines(topic, consume(self.cluster, topic), records(0, 200))
-            for at, first in (1, 0), (between, 100):
+            for at, first in (between - 3_600_000, 0), (between, 100):
                 expect_lines(f"{topic} since {at}", consume(self.cluster, topic, "-o", f"@{at}"), records(first, 200))
             self.cluster.ask(f"topic trim {topic} --before 30 --yes")
             self.cluster.ask(f"group share seek {topic} --to start --topic {topic} --yes")

@@ -8,25 +8,28 @@ from nodes import LIMIT, Cluster, expect, until
 from support.broker import binary
 
 KINDS = {"tiered": "remote.storage.enable=true", "diskless": "diskless.enable=true"}
-# What takes minutes by default takes a second.
-HURRY = [
-    "ottla.objects.chunk.ms=1000",
-    "ottla.objects.request.timeout.ms=2000",
-    "ottla.objects.snapshot.interval.ms=500",
-    "ottla.objects.snapshot.retention.ms=3000",
-    "ottla.objects.sweep.interval.ms=2000",
-    "log.retention.check.interval.ms=500",
-    "log.cleaner.backoff.ms=500",
-    "offsets.topic.num.partitions=1",
-    "transaction.state.log.num.partitions=1",
-    "share.coordinator.state.topic.num.partitions=1",
-    "ottla.disk.reserve.bytes=0",
-]
+
+
+def hurry(ms: int) -> list[str]:
+    """The settings of a node that uploads records after `ms`, and deletes them from its disk."""
+    times = {
+        "ottla.objects.chunk.ms": ms,
+        "ottla.objects.snapshot.interval.ms": ms,
+        "ottla.objects.snapshot.retention.ms": 5 * ms,
+        "ottla.objects.sweep.interval.ms": 3 * ms,
+        "log.local.retention.ms": ms,
+        "log.retention.check.interval.ms": ms,
+        "log.cleaner.backoff.ms": ms,
+        "ottla.objects.request.timeout.ms": 3000,
+        # On a busy machine, the markers of a transaction take longer than the default.
+        "add.partitions.to.txn.retry.backoff.max.ms": 10_000,
+    }
+    internal = [f"{it}.num.partitions=1" for it in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")]
+    return [*(f"{key}={value}" for key, value in times.items()), *internal, "ottla.disk.reserve.bytes=0"]
 
 
 def create(cluster: Cluster, topic: str, kind: str, options: str = "") -> None:
-    """A topic whose records leave the disks soon."""
-    cluster.ask(f"topic create {topic} -c {KINDS[kind]} -c local.retention.ms=1000 -c segment.ms=1000 {options}")
+    cluster.ask(f"topic create {topic} -c {KINDS[kind]} {options}")
 
 
 def describe(cluster: Cluster, topic: str) -> Any:
