@@ -296,7 +296,7 @@ impl Scoreboard {
         let board = Board {
             commit: state.commit.clone(),
             options: self.options(),
-            is_general: self.choices.is_general(),
+            is_general: self.choices.is_general() && !self.screen,
             start: state.start,
             seeds: state.seeds,
             finds_max: state.finds_max,

@@ -125,6 +125,8 @@ fn draw_at_random(
         name if required.contains(&name) => true,
         COPY if given.transactions => true,
         QUEUE if given.queues => true,
+        // A full disk excludes the queue.
+        "full-disk" if given.queues => false,
         SECURE if given.secure => true,
         _ => feature.is_drawn(seed, nodes),
     });
