@@ -72,7 +72,10 @@ pub fn open_if_allowed(
         }
         _ => {
             return Err(misconfigured(
-                format!("{scheme}:// is not supported"),
+                match scheme {
+                    "" => "the URL has no scheme".to_owned(),
+                    _ => format!("{scheme}:// is not supported"),
+                },
                 "write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER; \
                  AWS_ENDPOINT_URL names a service other than Amazon's",
             ));

@@ -1,6 +1,8 @@
 //! Reads and writes the objects of tiered topics, with timeouts and retries. Each read is checked.
 
-use std::sync::Arc;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +31,8 @@ const READS_MAX: usize = 3;
 const DELETES_MAX: usize = 100;
 /// How often a node checks that it reaches the bucket, and how often while it does not.
 const PROBE_MS: [i64; 2] = [600_000, 10_000];
+const IS_EMPTY: &str = "is an empty folder, although this cluster has uploaded records to it, so nothing is uploaded: \
+    check ottla.objects.url and the endpoint, or put any file there if the records are lost for good";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TierError {
@@ -127,6 +131,19 @@ pub struct Bucket {
     /// The same with a longer timeout.
     uploads: Arc<dyn ObjectStore>,
     pub meter: Arc<Meter>,
+    identity: OnceLock<Identity>,
+}
+
+/// Tells the cluster's bucket from another one, such as that of a mistyped URL.
+struct Identity {
+    image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
+    is_confirmed: AtomicBool,
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.is_confirmed.fmt(f)
+    }
 }
 
 impl Bucket {
@@ -155,13 +172,48 @@ impl Bucket {
             store: with_timeout(timeout),
             uploads: with_timeout(UPLOAD_TIMEOUTS * timeout),
             meter,
+            identity: OnceLock::new(),
         }
+    }
+
+    /// Refuses all uploads while the store has no trace of the chunks that these metadata name. In another
+    /// bucket, acknowledged records would be out of reach as soon as the URL is corrected.
+    pub fn belongs_to(&self, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) {
+        self.identity.get_or_init(|| Identity {
+            image: Box::new(image),
+            is_confirmed: AtomicBool::new(false),
+        });
+    }
+
+    async fn confirm(&self, identity: &Identity) -> Result<(), TierError> {
+        let manifest = (identity.image)().heads().find_map(|it| it.1.manifest);
+        if let Some(manifest) = manifest {
+            let (folder, mut cursor) = (key::folder_of(manifest.id.space), Some(None));
+            loop {
+                match self.list_page(&folder, &mut cursor).await? {
+                    Some(page) if page.is_empty() => {}
+                    Some(_) => break,
+                    None => {
+                        self.meter.note_broken(&folder, IS_EMPTY);
+                        let (key, why) = (folder, IS_EMPTY);
+                        return Err(TierError::Broken { key, why });
+                    }
+                }
+            }
+            self.meter.note_sound(&folder);
+        }
+        identity.is_confirmed.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// # Errors
     /// The object may still appear, at any later time.
     pub async fn put(&self, key: &impl ToString, bytes: Bytes) -> Result<(), TierError> {
         let key = key.to_string();
+        let is_open = |it: &&Identity| !it.is_confirmed.load(Ordering::Relaxed);
+        if let Some(identity) = self.identity.get().filter(is_open) {
+            self.confirm(identity).await?;
+        }
         Ok(self.uploads.put(&key, bytes).await?)
     }
 

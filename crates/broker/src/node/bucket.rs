@@ -53,6 +53,8 @@ impl BucketTasks {
 
     pub fn start<E: Env>(self, context: &Arc<Context<E>>, tasks: &mut Tasks<E>) {
         let (cluster, bucket) = (context.cluster.clone(), self.tiers.cache.bucket.clone());
+        let applied = cluster.applied.clone();
+        bucket.belongs_to(move || applied.borrow().clone());
         tasks.spawn("bucket-sweeps", async move {
             let image = || {
                 let is_active = cluster.controller.quorum.status.borrow().is_active;

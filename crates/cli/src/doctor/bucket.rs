@@ -63,13 +63,13 @@ pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> R
             checks.fail(CHECK, what, next);
         }
         for (key, why) in &status.broken_objects {
-            // A folder is named if it lacks the cluster's metadata.
+            // A folder is named if it lacks the cluster's objects.
             let next = match key.ends_with('/') {
                 true => {
-                    "give all nodes the same bucket and endpoint; a folder must be one that they share"
+                    "give all nodes the cluster's bucket and endpoint; a folder must be one that they share"
                 }
                 false => {
-                    "`ottla objects verify` names its records: bring the object back, or delete them with `ottla topic trim`"
+                    "check ottla.objects.url first; then bring the object back, or delete its records with `ottla topic trim` (`ottla objects verify` names those of chunks)"
                 }
             };
             checks.fail(CHECK, format!("broker {id}: the object {key} {why}"), next);

@@ -154,7 +154,9 @@ fn text(it: &Verified, output: Output) -> String {
         counted(it.chunks, "chunk"),
     );
     match it.problems.len() {
-        0 => format!("{summary}; nothing is missing or damaged"),
+        0 => format!(
+            "{summary}; nothing is missing or damaged (diskless records count once they are merged)"
+        ),
         count => format!(
             "{summary}; {}:\n{}",
             counted(count, "problem"),

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use env::{Env, race};
 use flow::wait::pause;
 use metadata::Image;
-use metadata::bucket::{ObjectId, Spaces};
+use metadata::bucket::{Head, IndexRef, ObjectId, Spaces};
 use ottla_tier::key::{Kind, ObjectKey};
-use ottla_tier::{Bucket, sweep};
+use ottla_tier::{Bucket, TierError, sweep};
+use protocol::{PartitionRecord, TopicRecord};
 use types::{LeaderEpoch, NextOffset, PartitionIndex, TopicPartition, Uuid};
 use world::objects::{self, BucketProfile};
 use world::{Profile, World};
@@ -90,4 +91,82 @@ fn a_node_notices_that_the_controller_has_another_bucket() {
         [&shared, &other].map(|it| it.meter.readings().broken.len())
     });
     assert_eq!(reported.unwrap(), [0, 1]);
+}
+
+#[test]
+fn nothing_is_uploaded_to_a_bucket_without_the_clusters_objects() {
+    let (topic_id, partition) = (Uuid([2; 16]), PartitionIndex(0));
+    let partition = TopicPartition {
+        topic_id,
+        partition,
+    };
+    let id = ObjectId {
+        space: SPACE,
+        ..ObjectId::default()
+    };
+    let manifest = Some(IndexRef {
+        id,
+        bytes: 1,
+        crc: 0,
+    });
+    let mut image = Image::clone(&image(5));
+    for record in [
+        TopicRecord {
+            name: "t".into(),
+            topic_id,
+            ..Default::default()
+        }
+        .into(),
+        PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: 1,
+            leader_epoch: 0,
+            partition_epoch: 0,
+            ..Default::default()
+        }
+        .into(),
+        Head {
+            manifest,
+            ..Head::empty(1)
+        }
+        .to_record(partition)
+        .into(),
+    ] {
+        image.apply(&record).unwrap();
+    }
+    let image = Arc::new(image);
+
+    let mut world = World::new(1, Profile::calm());
+    let node = world.start_node("a", |_| std::future::pending());
+    let env = world.env(node);
+    let store = objects::Bucket::new(&world, 0, BucketProfile::calm());
+    let bucket = Arc::new(Bucket::new(
+        store.store(&env),
+        env.clock(),
+        Duration::from_secs(1),
+    ));
+    bucket.belongs_to(move || image.clone());
+    let mut put = || {
+        let bucket = bucket.clone();
+        world
+            .block_on(node, async move { bucket.put(&"new", Bytes::new()).await })
+            .unwrap()
+    };
+    assert!(matches!(put(), Err(TierError::Broken { .. })));
+    assert!(store.objects().is_empty());
+    let kind = Kind::Manifest;
+    store.insert(
+        &ObjectKey {
+            partition,
+            id,
+            kind,
+        }
+        .to_string(),
+        Bytes::new(),
+    );
+    assert_eq!(put(), Ok(()));
+    assert!(bucket.meter.readings().broken.is_empty());
 }
