@@ -269,6 +269,7 @@ fn every_setting_of_a_topic_arrives() {
         segment_ms: 18,
         share_delay_ms: 19,
         accepts_dead_letters: true,
+        tiering: None,
         unclean_leader_election_enable: true,
     };
     assert_eq!(topic_config(&image, &file(&[])), expected);

@@ -198,7 +198,6 @@ impl Poll {
                     partition: id.partition.0,
                     current_leader_epoch: led[id].0,
                     leader_epoch: LeaderEpoch::NONE.0,
-                    ..Default::default()
                 });
                 request.topics.push(asked);
             }

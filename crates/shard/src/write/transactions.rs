@@ -28,6 +28,7 @@ pub struct WriteMarker {
 }
 
 /// A write in a transaction.
+#[allow(clippy::large_enum_variant, reason = "nearly all writes are batches")]
 pub(crate) enum Write {
     Batch(Box<Writer>, Produce),
     /// A request for which the coordinator on this partition writes records.

@@ -1,4 +1,5 @@
 //! Tests of the formats and the cache. The simulator checks uploads, compaction and sweeps in a cluster.
+#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
 
 mod formats;
 mod reads;
