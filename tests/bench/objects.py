@@ -103,14 +103,15 @@ class Site:
         until(f"the records of {topic} leave the disks of {self.side.name}", lambda: offsets("earliest-local") == ends)
 
     def puts(self) -> int:
-        return sum(int(it) for page in self.metrics() for it in re.findall(r'^ottla_objects_requests_total\{operation="put"\} (\d+)', page, re.MULTILINE))
+        return sum(self.values(r'ottla_objects_requests_total\{operation="put"\}'))
 
-    def metrics(self) -> list[str]:
-        # The nodes take every second port.
-        return [get_metrics(self.side.port + 2 * node + 1) for node in range(self.side.nodes)]
+    def values(self, series: str) -> list[int]:
+        """The values of a series on all nodes, which take every second port."""
+        pages = [get_metrics(self.side.port + 2 * node + 1) for node in range(self.side.nodes)]
+        return [int(it) for page in pages for it in re.findall(rf"^{series} (\d+)", page, re.MULTILINE)]
 
     def bytes_between_nodes(self) -> int:
-        """The payload of TCP, in both directions, on the connections that the nodes have opened to each other."""
+        """The payload of TCP, in both directions, on the open connections between the nodes."""
         ports = " or ".join(f"dport = :{self.side.port + 2 * node}" for node in range(self.side.nodes))
         lines = subprocess.check_output(["ss", "-tinpOH", ports], text=True).splitlines()
         own = [line for line in lines if any(f"pid={pid}," in line for pid in self.side.pids)]
@@ -220,10 +221,11 @@ def delayed(args: argparse.Namespace, stack: ExitStack, data: Path, buckets: Pat
     puts, written = site.puts(), site.fill("large", args.replica_gib)["bytes"]
     until("the uploads", lambda: site.ask("topic describe large")[0]["tiers"]["upload_lag"] * 1024 < 32 << 20)
     show("tiered", {"PUTs per GiB": (site.puts() - puts) * GIB / written})
-    between, began = site.bytes_between_nodes(), time.monotonic()
+    began = time.monotonic()
     site.side.ask(args.ottla, "cluster partitions reassign large --replicas 2 --yes")
     seconds = time.monotonic() - began
-    show(f"new replica of {args.replica_gib:g} GiB", {"in sync after s": seconds, "copied MiB": (site.bytes_between_nodes() - between) / 2**20})
+    copied = min(site.values(r'kafka_log_log_size\{topic="large",partition="0"\}'))
+    show(f"new replica of {args.replica_gib:g} GiB", {"in sync after s": seconds, "copied MiB": copied / 2**20})
 
     site.empty_the_disks("large")
     old = site.bench(f"consume --topic large -d {args.seconds * 500:.0f}ms --warm-up 0s")
