@@ -311,8 +311,8 @@ fn a_sync_after_every_record_is_synced() {
 fn what_is_not_there_is_refused_unless_it_changes_nothing() {
     let image = Image::new(Uuid::ZERO);
     let topic = |lines: &[(&str, &str)]| validate::topic(&image.layers(), &configs(lines));
-    assert_eq!(topic(&[("remote.storage.enable", "false")]), Ok(()));
-    assert!(topic(&[("remote.storage.enable", "true")]).is_err());
+    assert_eq!(topic(&[("remote.copy.lag.ms", "0")]), Ok(()));
+    assert!(topic(&[("remote.copy.lag.ms", "5")]).is_err());
     assert_eq!(topic(&[("cleanup.policy", "compact")]), Ok(()));
     assert!(topic(&[("ottla.durability", "perhaps")]).is_err());
 

@@ -30,9 +30,11 @@ fn kafka_writes_the_same_bytes() {
         *seen.entry((name, version)).or_insert(0) += 1;
     }
     each(|codec, version| {
+        // Kafka has no classes for Ottla's own records.
+        let is_kafkas = !codec.name.starts_with("Ottla");
         assert_eq!(
             seen.get(&(codec.name, version)),
-            Some(&2),
+            is_kafkas.then_some(&2),
             "{} v{version}",
             codec.name
         );
