@@ -305,10 +305,13 @@ impl Model for Floors {
             Property::always("garbage is never needed", |_: &Floors, state: &State| {
                 state.needed().all(|(_, stamp)| stamp >= state.swept)
             }),
-            Property::always("a closed floor leaves no pointer", |_: &Floors, state: &State| {
-                let head = state.now.head;
-                head.open_floor().is_some() || state.needed().next().is_none()
-            }),
+            Property::always(
+                "a closed floor leaves no pointer",
+                |_: &Floors, state: &State| {
+                    let head = state.now.head;
+                    head.open_floor().is_some() || state.needed().next().is_none()
+                },
+            ),
             Property::sometimes(
                 "an object goes while a later one is needed",
                 |model: &Floors, state: &State| {

@@ -33,6 +33,7 @@ const EXEMPT: &[(&str, &str)] = &[
         "types/src/coverage.rs",
         "only the simulator reads its notes",
     ),
+    ("types/src/knobs.rs", "only the simulator changes a knob"),
     ("types/src/mutants.rs", "only tests switch on a planted bug"),
     ("types/src/lookup_map.rs", "a hash map without iteration"),
 ];

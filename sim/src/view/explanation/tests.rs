@@ -1,3 +1,5 @@
+//! Tests of the choice and the words of a subject's history.
+
 use env::Seen;
 use protocol::{GroupRecordKey, GroupRecordValue, OffsetCommitKey, OffsetCommitValue, Str};
 use records::{BatchBuilder, Codec};
