@@ -78,6 +78,11 @@ pub(super) fn judge_segment(world: &World, history: &History, node: NodeId, path
     let Some((base, names::LOG)) = name.and_then(parse_segment_file) else {
         return;
     };
+    // A directory with this suffix is never opened as a log: a start deletes it.
+    let dir = path.parent().and_then(Path::to_str);
+    if dir.is_some_and(|it| it.ends_with(names::DELETE_SUFFIX)) {
+        return;
+    }
     let Some((old, new)) = unsynced_change(world, node, &path.with_file_name(names::STATE)) else {
         return;
     };
