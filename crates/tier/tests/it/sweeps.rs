@@ -114,7 +114,6 @@ fn nothing_is_uploaded_to_a_bucket_without_the_clusters_objects() {
         TopicRecord {
             name: "t".into(),
             topic_id,
-            ..Default::default()
         }
         .into(),
         PartitionRecord {
