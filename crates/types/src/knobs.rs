@@ -88,6 +88,7 @@ mod list {
     }
 
     #[cfg(test)]
+    #[allow(unsafe_code, reason = "linkme puts each knob into a section")]
     mod tests {
         #[test]
         fn only_the_named_knob_changes() {
