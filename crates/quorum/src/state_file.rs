@@ -25,12 +25,17 @@ impl<D: Disk> StateFile<D> {
         StateFile { disk, path }
     }
 
-    /// Reads the file. Returns `ElectionState::NONE` if there is none.
+    /// Reads the file, and makes it durable. Returns `ElectionState::NONE` if there is none.
     pub async fn load(&self) -> Result<ElectionState, StorageError> {
         let bytes = storage::files::read_whole(&self.disk, &self.path).await;
         let Some(bytes) = bytes.map_err(StorageError::io(&self.path))? else {
             return Ok(ElectionState::NONE);
         };
+        // The last process can have ended between the rename and its sync. This one would repeat that vote
+        // without storing it, and a power loss could then free it to vote for another candidate.
+        let directory = self.path.parent().expect("the file is in a directory");
+        let synced = self.disk.sync_dir(directory).await;
+        synced.map_err(StorageError::io(directory))?;
         parse(&bytes).map_err(|reason| StorageError::Damaged {
             path: self.path.clone(),
             reason: format!(
