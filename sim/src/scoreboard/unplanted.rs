@@ -57,7 +57,7 @@ const UNPLANTED: &[(&str, &str, Reason)] = &[
     ("STO-34", "the applied offset is stored apart from the state, and is ahead of it",
         PlantedAs("CON-29")),
     ("TIR-02 TIR-04 TIR-05 TIR-07 TIR-08 TIR-09 TIR-10 TIR-12 TIR-13 TIR-14 TIR-15 TIR-16 TIR-18", "bugs of tiered storage",
-        DoesNotApply("Ottla has no tiered storage")),
+        DoesNotApply("Ottla's tiering has another design, with the planted bugs of the family OBJ")),
     ("TXN-18", "a coordinator's state changes although its append has failed",
         PlantedAs("OTT-g")),
     ("TXN-24", "a coordinator loads again at a new partition epoch",
