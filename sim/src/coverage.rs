@@ -184,7 +184,10 @@ impl Coverage {
             let start = format!("answer {name} ");
             !self.points.keys().any(|point| point.starts_with(&start))
         };
-        let names = protocol::API_TABLE.iter().map(|api| api.name);
+        let kafkas = protocol::API_TABLE
+            .iter()
+            .filter(|api| !api.key.is_ottlas());
+        let names = kafkas.map(|api| api.name);
         let silent: Vec<_> = names.filter(is_silent).collect();
         let _ = writeln!(
             text,

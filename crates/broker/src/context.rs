@@ -17,6 +17,7 @@ use crate::cluster::log_dirs::moves::Moves;
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
 use crate::guard::Guard;
+use crate::links::Links;
 use crate::monitor::telemetry::Telemetry;
 use crate::share::dead_letters::DeadLetterSender;
 use crate::share::services::ShareServices;
@@ -33,6 +34,7 @@ pub(crate) struct Context<E: Env> {
     pub coordinators: Arc<Coordinators<E>>,
     pub share: Arc<ShareServices<E>>,
     pub log_dirs: Arc<LogDirs<E>>,
+    pub links: Arc<Links<E>>,
     pub telemetry: Telemetry,
     pub stopping: Stopping,
 }
@@ -69,7 +71,9 @@ impl<E: Env> Context<E> {
             shards: shards.clone(),
             moves: Moves::default(),
         };
+        let links = Links::new(coordinators.clone(), guard.authorizer.is_some());
         Context {
+            links: Arc::new(links),
             env,
             config,
             cluster,

@@ -14,6 +14,7 @@
 //! | `cluster` | the metadata, membership, requests to the controller, and log directories |
 //! | `coordinators` | requests to coordinators; verification and markers of transactions |
 //! | `share` | share groups: the delivery of records, and its state |
+//! | `links` | what the links to other clusters get from the node, and the node from them |
 //! | `monitor` | what the node shows about itself |
 //!
 //! There are no locks held across an await, and hardly any state shared between tasks.
@@ -35,6 +36,8 @@ mod admission;
 mod cluster;
 mod coordinators;
 mod guard;
+#[doc(hidden)]
+pub mod links;
 pub mod monitor;
 mod share;
 

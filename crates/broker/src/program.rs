@@ -18,6 +18,9 @@ pub struct Process {
     pub schemas: Option<Arc<dyn SchemaValidator>>,
     #[doc(hidden)]
     pub reload_store: Option<ReloadStore>,
+    /// Without it, the node cannot be in a cluster that has links.
+    #[doc(hidden)]
+    pub links: Option<Arc<dyn crate::links::LinkRunner>>,
 }
 
 /// Reads the key store or trust store at a path again, or says why it is unusable. It can block.

@@ -5,6 +5,7 @@
 //! [`Error::outcome`] says that the result is unknown. Results are per item: one topic can be
 //! created while another is refused.
 
+mod links;
 mod objects;
 mod replicas;
 mod security;

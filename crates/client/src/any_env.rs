@@ -23,7 +23,7 @@ use types::{Mono, Wall};
 
 /// It has the clock, the network, the tasks and the random numbers of another environment, but no disk.
 #[derive(Clone)]
-pub(crate) struct AnyEnv(Arc<dyn Parts>);
+pub struct AnyEnv(Arc<dyn Parts>);
 
 impl AnyEnv {
     pub fn of<E: Env>(env: &E) -> AnyEnv {
@@ -176,7 +176,7 @@ impl Spawner for AnyEnv {
     }
 }
 
-pub(crate) struct Socket {
+pub struct Socket {
     peer: SocketAddr,
     local: SocketAddr,
     halves: (
@@ -202,7 +202,7 @@ impl Connection for Socket {
     }
 }
 
-pub(crate) struct AnyTask(Box<dyn Handle>);
+pub struct AnyTask(Box<dyn Handle>);
 
 trait Handle: Send + Sync {
     fn abort(&self);
@@ -231,7 +231,7 @@ impl Task for AnyTask {
 
 /// What a client never uses: a disk, its files, and a listener. Each call fails.
 #[derive(Clone)]
-pub(crate) struct Absent;
+pub struct Absent;
 
 macro_rules! unsupported {
     ($($name:ident($($argument:ty),*) -> $output:ty;)*) => {$(

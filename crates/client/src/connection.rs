@@ -72,6 +72,7 @@ struct Link {
 pub struct Versions {
     ranges: BTreeMap<ApiKey, (i16, i16)>,
     features: BTreeMap<String, i16>,
+    supported_features: Vec<String>,
 }
 
 impl Versions {
@@ -83,6 +84,9 @@ impl Versions {
                 .finalized_features
                 .iter()
                 .map(|f| (f.name.to_string(), f.max_version_level))
+                .collect(),
+            supported_features: (response.supported_features.iter())
+                .map(|it| it.name.to_string())
                 .collect(),
         }
     }
@@ -102,6 +106,12 @@ impl Versions {
     #[must_use]
     pub fn features(&self) -> &BTreeMap<String, i16> {
         &self.features
+    }
+
+    /// Whether the broker supports a feature, even if its cluster does not use that yet.
+    #[must_use]
+    pub fn supports_feature(&self, name: &str) -> bool {
+        self.supported_features.iter().any(|it| it == name)
     }
 
     /// The highest version up to `max` that client and broker support.

@@ -52,7 +52,8 @@
 
 pub mod admin;
 mod any_broker;
-mod any_env;
+#[doc(hidden)]
+pub mod any_env;
 mod client;
 pub mod cluster;
 mod config;

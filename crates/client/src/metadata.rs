@@ -40,7 +40,8 @@ impl std::fmt::Display for TopicPartition {
 }
 
 /// Groups items by topic, because requests contain each topic once.
-pub(crate) fn by_topic<T>(
+#[doc(hidden)]
+pub fn by_topic<T>(
     items: impl IntoIterator<Item = (TopicPartition, T)>,
 ) -> Vec<(Str, Vec<(i32, T)>)> {
     let (places, items): (Vec<_>, Vec<_>) = items.into_iter().unzip();
@@ -151,11 +152,13 @@ impl Metadata {
             }
         }
         if all {
-            let named = |name: &Str| {
-                let mut topics = response.topics.iter();
-                topics.any(|t| t.name.as_ref() == Some(name))
-            };
-            let gone: Vec<Str> = self.topics.keys().filter(|n| !named(n)).cloned().collect();
+            let named = BTreeSet::from_iter(response.topics.iter().flat_map(|it| &it.name));
+            let gone: Vec<Str> = self
+                .topics
+                .keys()
+                .filter(|n| !named.contains(n))
+                .cloned()
+                .collect();
             for name in gone {
                 self.forget(&name);
             }

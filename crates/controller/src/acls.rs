@@ -96,7 +96,7 @@ impl Controller {
     }
 }
 
-fn validate(creation: &AclCreation) -> Result<Acl, String> {
+pub(crate) fn validate(creation: &AclCreation) -> Result<Acl, String> {
     let acl = Acl::from_creation(creation)?;
     if acl.name.is_empty() {
         return Err("Invalid empty resource name".into());

@@ -26,7 +26,7 @@ use crate::error::{Refused, fields};
 use crate::settings::config_record;
 
 /// A key and its new value. `None` removes the value.
-type Change = (Str, Option<Str>);
+pub(crate) type Change = (Str, Option<Str>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -287,8 +287,19 @@ impl Controller {
         }
     }
 
-    /// Returns the records of these changes, if the resulting settings are valid.
+    /// The records of the changes that a client asks for.
     fn change(
+        &self,
+        target: &ConfigResource,
+        changes: Vec<Change>,
+    ) -> Result<Vec<MetadataRecord>, Refused> {
+        let mut records = self.check_links_allow(target, &changes)?;
+        records.extend(self.change_settings(target, changes)?);
+        Ok(records)
+    }
+
+    /// Returns the records of these changes, if the resulting settings are valid.
+    pub(crate) fn change_settings(
         &self,
         target: &ConfigResource,
         mut changes: Vec<Change>,

@@ -46,7 +46,8 @@ impl Controller {
             if duplicates.contains(&topic.name) {
                 continue;
             }
-            let grown = self.grow(topic, decided.room(), &mut placer);
+            let grown = (self.check_is_no_copy(&topic.name))
+                .and_then(|()| self.grow(topic, decided.room(), &mut placer));
             answer(&topic.name, grown.and_then(|new| decided.take(new)));
         }
         if !request.validate_only {
@@ -60,7 +61,7 @@ impl Controller {
     }
 
     /// Returns the records of the new partitions, at most `room`.
-    fn grow(
+    pub(crate) fn grow(
         &self,
         request: &CreatePartitionsTopic,
         room: usize,

@@ -20,9 +20,9 @@ use crate::ids::FreshIds;
 use crate::placement::{Placer, add_elr};
 
 /// A valid new topic: its records, and its part of the response.
-struct Made {
-    records: Vec<MetadataRecord>,
-    result: CreatableTopicResult,
+pub(crate) struct Made {
+    pub records: Vec<MetadataRecord>,
+    pub result: CreatableTopicResult,
 }
 
 impl Controller {
@@ -96,7 +96,7 @@ impl Controller {
             .sum()
     }
 
-    fn create_topic(
+    pub(crate) fn create_topic(
         &self,
         topic: &CreatableTopic,
         ids: &mut FreshIds<'_>,
@@ -107,6 +107,7 @@ impl Controller {
         self.tier_by_default(&topic.name, &mut configs);
         validate::topic(&self.image.layers(), &configs)?;
         self.check_tiering(&topic.name, &configs)?;
+        crate::links::check_new_topic(&configs)?;
         crate::share_state::complete(&topic.name, &mut configs)?;
         let topic_id = ids.next();
         let partitions = if topic.assignments.is_empty() {

@@ -51,6 +51,7 @@ mod elect_leaders;
 mod error;
 mod files;
 mod ids;
+mod links;
 mod placement;
 mod reassignments;
 mod reports;
@@ -79,10 +80,11 @@ use protocol::{
     ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
     ExpireDelegationTokenResponse, FeatureLevelRecord, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, MetadataRecord, NoOpRecord, RenewDelegationTokenRequest,
-    RenewDelegationTokenResponse, Str, UnregisterBrokerRequest, UnregisterBrokerResponse,
-    UnregisterControllerRequest, UnregisterControllerResponse, UpdateFeaturesRequest,
-    UpdateFeaturesResponse,
+    ListPartitionReassignmentsResponse, MetadataRecord, NoOpRecord, OttlaAlterLinkRequest,
+    OttlaAlterLinkResponse, OttlaNoteLinkRequest, OttlaNoteLinkResponse,
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse, Str, UnregisterBrokerRequest,
+    UnregisterBrokerResponse, UnregisterControllerRequest, UnregisterControllerResponse,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use security::Secret;
 use security::sasl::scram::Credential;
@@ -161,6 +163,8 @@ apis! {
         renew_token, at wall;
     ExpireToken(SentBy<ExpireDelegationTokenRequest>) -> ExpireDelegationTokenResponse:
         expire_token, at wall;
+    AlterLink(OttlaAlterLinkRequest) -> OttlaAlterLinkResponse: alter_link, at wall;
+    NoteLink(OttlaNoteLinkRequest) -> OttlaNoteLinkResponse: note_link;
 }
 
 impl Request {
@@ -174,6 +178,7 @@ impl Request {
                 | Request::AlterConfigs(_)
                 | Request::IncrementalAlterConfigs(_)
                 | Request::AlterClientQuotas(_)
+                | Request::AlterLink(_)
         )
     }
 }
@@ -337,9 +342,7 @@ impl StateMachine for Controller {
         }
         let mut draft = Draft::new(&image);
         if image.features().is_empty() {
-            // A cluster that never has a tiered topic can do without its bucket again.
-            let is_for_all =
-                |it: &&features::SupportedFeature| it.name != features::OBJECTS_VERSION;
+            let is_for_all = |it: &&features::SupportedFeature| !features::starts_with_use(it.name);
             for feature in self.features.iter().filter(is_for_all) {
                 let record = FeatureLevelRecord {
                     name: Str::from_static(feature.name),

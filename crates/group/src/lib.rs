@@ -53,11 +53,11 @@ pub use incremental::{Change, Current, Group, MemberState, Protocol};
 pub use placement::partition_for;
 pub use record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};
 pub use requests::{
-    AlterShareOffsets, ConsumerGroupHeartbeat, DeleteGroup, DeleteShareOffsets, DeleteTopics,
-    DescribeConsumerGroup, DescribeGroup, DescribeShareGroup, DescribeStreamsGroup, GroupRequest,
-    GroupSample, GroupSamples, Heartbeat, JoinGroup, LeaveGroup, ListGroups, ListSharePartitions,
-    OffsetCommit, OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response,
-    SampleGroups, ShareGroupHeartbeat, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup,
+    AlterShareOffsets, ConsumerGroupHeartbeat, CopyOffsets, DeleteGroup, DeleteShareOffsets,
+    DeleteTopics, DescribeConsumerGroup, DescribeGroup, DescribeShareGroup, DescribeStreamsGroup,
+    GroupRequest, GroupSample, GroupSamples, Heartbeat, JoinGroup, LeaveGroup, ListGroups,
+    ListSharePartitions, OffsetCommit, OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request,
+    Response, SampleGroups, ShareGroupHeartbeat, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup,
     TxnOffsetCommit, merge_offset_fetch, split_offset_fetch,
 };
 pub use share::{Share, StateStep, StateWork, StateWorkDone};

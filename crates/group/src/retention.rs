@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use metadata::links::ItemKind;
 use protocol::Str;
 use protocol::delete_groups_response::DeletableGroupResult;
 use state_machine::ReplyTo;
@@ -119,7 +120,9 @@ impl GroupCoordinator {
         out: &mut Out,
     ) -> bool {
         *examined += 1;
-        if stored.share.is_some() {
+        // A link's groups wait for their members, which can take longer than the retention.
+        let is_linked = self.image.links().item(ItemKind::Group, group_id).is_some();
+        if stored.share.is_some() || is_linked {
             return true;
         }
         let group = self.usage(soft, group_id).expect("the group is in the log");

@@ -46,7 +46,7 @@ impl Script for BrokerApiVersions {
 fn apis(versions: &Versions) -> String {
     let of_clients = API_TABLE
         .iter()
-        .filter(|info| info.broker)
+        .filter(|info| info.broker && !info.key.is_ottlas())
         .map(|info| info.key);
     let keys: BTreeSet<ApiKey> = of_clients.chain(versions.ranges().map(|it| it.0)).collect();
     let lines = keys.into_iter().map(|key| {

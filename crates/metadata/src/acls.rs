@@ -26,6 +26,11 @@ pub struct Acls {
 
 impl Acls {
     #[must_use]
+    pub fn has(&self, id: Uuid) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    #[must_use]
     pub fn count(&self) -> usize {
         self.by_id.len()
     }

@@ -12,6 +12,7 @@ use crate::broker::BrokerRegistration;
 use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::controller::ControllerRegistration;
 use crate::image::Image;
+use crate::links::SEALED_BY;
 use crate::names;
 use crate::topic::{PartitionRegistration, TopicImage};
 
@@ -85,6 +86,10 @@ impl Image {
                 Ok(())
             }
             MetadataRecord::OttlaHeadRecord(r) => self.set_head(r),
+            MetadataRecord::OttlaLinkRecord(r) => self.set_link(r),
+            MetadataRecord::OttlaLinkedTopicRecord(r) => self.set_linked_topic(r),
+            MetadataRecord::OttlaLinkedPartitionRecord(r) => self.set_progress(r),
+            MetadataRecord::OttlaLinkItemRecord(r) => self.set_link_item(r),
             MetadataRecord::NoOpRecord(_) => Ok(()),
             other => match self.security.apply(other) {
                 Err(ImageError::Unsupported { .. }) if types::mutant!("CTL-12") => Ok(()),
@@ -178,6 +183,7 @@ impl Image {
         };
         let topic = self.topics.remove(&name).expect("it has a name");
         self.partition_count -= topic.partitions.len();
+        self.links.forget_topic(id);
         if let Some(shared_name) = names::collision_key(&name) {
             self.alike.remove(&(shared_name, name.clone()));
         }
@@ -219,8 +225,10 @@ impl Image {
                 let why = "its number is negative".into();
                 return Err(ImageError::Invalid { what: what(), why });
             }
-            old => new.head = old.and_then(|it| it.head.clone()),
+            Some(old) => (new.head, new.linked) = (old.head.clone(), old.linked.clone()),
+            None => new.linked = self.links.for_new_partition(topic_id),
         }
+        new.is_sealed = self.seals(&topic.name).next().is_some();
         self.insert_partition(topic_id, index, new);
         Ok(())
     }
@@ -258,6 +266,7 @@ impl Image {
             self.configs.insert(resource, configs);
         }
         match resource_type {
+            ResourceType::Topic if record.name == SEALED_BY => self.follow_seals(&name),
             ResourceType::Topic => self.resolve_topic(&name),
             ResourceType::Broker if name.is_empty() || name == self.node_id().to_string() => {
                 self.resolve_all()

@@ -25,6 +25,9 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// the first tiered topic raises it.
 pub const OBJECTS_VERSION: &str = "ottla.objects.version";
 
+/// Level 1 lets the log have links, and topics that a link has sealed. The first of either raises it.
+pub const LINKS_VERSION: &str = "ottla.links.version";
+
 /// A feature and its supported levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
@@ -63,18 +66,33 @@ pub const SUPPORTED: &[SupportedFeature] = &[
 ];
 
 /// The features of a node that has a bucket.
-pub const WITH_BUCKET: &[SupportedFeature] = &{
-    let objects = SupportedFeature {
-        name: OBJECTS_VERSION,
+pub const WITH_BUCKET: &[SupportedFeature] = ALL.split_at(1).1;
+
+/// [`SUPPORTED`], between the two features that only some nodes have.
+const ALL: &[SupportedFeature] = &{
+    let links = SupportedFeature {
+        name: LINKS_VERSION,
         level_min: 0,
         level_max: 1,
     };
-    let mut all = [objects; SUPPORTED.len() + 1];
-    all.split_at_mut(SUPPORTED.len())
-        .0
-        .copy_from_slice(SUPPORTED);
+    let mut all = [links; SUPPORTED.len() + 2];
+    let (middle, last) = all.split_at_mut(1).1.split_at_mut(SUPPORTED.len());
+    middle.copy_from_slice(SUPPORTED);
+    last[0].name = OBJECTS_VERSION;
     all
 };
+
+/// The features of a node of this version.
+#[must_use]
+pub fn of_node(has_bucket: bool, runs_links: bool) -> &'static [SupportedFeature] {
+    &ALL[usize::from(!runs_links)..ALL.len() - usize::from(!has_bucket)]
+}
+
+/// Whether a cluster has this feature only from its first use. Until then, it can do without it again.
+#[must_use]
+pub fn starts_with_use(name: &str) -> bool {
+    name == OBJECTS_VERSION || name == LINKS_VERSION
+}
 
 /// Whether a program with these features supports `level`. Level 0 means that the feature is off.
 #[must_use]

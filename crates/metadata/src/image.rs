@@ -14,6 +14,7 @@ use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::configs::topic::TopicConfig;
 use crate::configs::{AGREED_KEYS, Value};
 use crate::controller::ControllerRegistration;
+use crate::links::Links;
 use crate::names;
 use crate::security_image::SecurityImage;
 use crate::topic::{PartitionRegistration, TopicImage};
@@ -40,6 +41,7 @@ pub struct Image {
     pub(crate) next_producer_id: i64,
     pub(crate) security: SecurityImage,
     pub(crate) spaces: Option<Spaces>,
+    pub(crate) links: Links,
     pub(crate) transaction: Option<Transaction>,
 
     node_id: BrokerId,
@@ -76,6 +78,7 @@ impl Image {
             next_producer_id: 0,
             security: SecurityImage::default(),
             spaces: None,
+            links: Links::default(),
             controllers: SharedMap::default(),
             transaction: None,
         }

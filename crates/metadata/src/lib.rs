@@ -26,6 +26,8 @@ pub mod custody;
 pub mod features;
 pub mod findings;
 pub mod floors;
+#[doc(hidden)]
+pub mod links;
 pub mod names;
 pub mod topic;
 

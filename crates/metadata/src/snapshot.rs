@@ -49,6 +49,7 @@ impl Image {
             .chain(topics)
             .chain(self.spaces().map(|it| it.to_record().into()))
             .chain(self.heads().map(|(id, head)| head.to_record(id).into()))
+            .chain(self.link_records())
             .chain(producer_ids)
             .chain(self.security.records())
             .chain(self.transaction.iter().flat_map(|open| open.records()))

@@ -9,6 +9,7 @@ use types::{
 
 use crate::bucket::Head;
 use crate::configs::topic::TopicConfig;
+use crate::links::Linked;
 use crate::names;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +93,12 @@ pub struct PartitionRegistration {
     pub partition_epoch: PartitionEpoch,
     /// What the bucket has of a tiered partition. It changes without a new partition epoch.
     pub head: Option<Arc<Head>>,
+    /// Set if a link copies this partition, or has done so. It changes without a new partition epoch.
+    #[doc(hidden)]
+    pub linked: Option<Arc<Linked>>,
+    /// Whether its topic has a value of [`crate::links::SEALED_BY`].
+    #[doc(hidden)]
+    pub is_sealed: bool,
 }
 
 /// The directory of the replica is unknown.
@@ -142,6 +149,13 @@ impl PartitionRegistration {
     #[must_use]
     pub fn has_leader(&self) -> bool {
         self.leader != BrokerId::NONE
+    }
+
+    /// Its link, as long as only that appends to it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy(&self) -> Option<&Linked> {
+        (self.linked.as_deref()).filter(|it| !it.topic.phase.is_switched())
     }
 
     #[must_use]
@@ -242,7 +256,7 @@ impl PartitionRegistration {
             leader_recovery_state: recovery_state(record.leader_recovery_state)?,
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
-            head: None,
+            ..PartitionRegistration::default()
         };
         registration.check()?;
         Ok(registration)

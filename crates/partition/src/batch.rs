@@ -22,6 +22,8 @@ pub enum Origin {
     ClientFromZero,
     /// A coordinator of this broker.
     Coordinator,
+    /// A link. The batch has this offset in another cluster, whose leader has checked it.
+    Link(Offset),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -111,7 +111,7 @@ impl Replica {
                 result: Err(error),
             }),
             Ok(Verdict::Duplicate(span)) => self.repeat(token, span, acks, out),
-            Ok(Verdict::New) => self.accept(now, token, batch, acks, out),
+            Ok(Verdict::New) => self.accept(now, token, batch, acks, origin, out),
         }
     }
 
@@ -130,7 +130,8 @@ impl Replica {
             // Another record was appended since the decision, so it may be wrong now.
             return Err(ErrorCode::OPERATION_NOT_ATTEMPTED);
         }
-        if !batch.fits_at(self.log_end.position()) {
+        let base_offset = self.offset_for(origin);
+        if !batch.fits_at(base_offset) || base_offset.is_before(self.log_end) {
             return Err(ErrorCode::INVALID_RECORD);
         }
         let producers = &self.log.producers;
@@ -153,6 +154,15 @@ impl Replica {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         verdict
+    }
+
+    fn offset_for(&self, origin: Origin) -> Offset {
+        match origin {
+            Origin::Link(base_offset) if !mutant!("link-closes-the-gaps-of-its-source") => {
+                base_offset
+            }
+            _ => self.log_end.position(),
+        }
     }
 
     /// Answers a duplicate with the position of the original, when the original is as safe as
@@ -199,9 +209,10 @@ impl Replica {
         token: u64,
         batch: &BatchMeta,
         acks: Acks,
+        origin: Origin,
         out: &mut Vec<Effect>,
     ) {
-        let base_offset = self.log_end.position();
+        let base_offset = self.offset_for(origin);
         self.place(now, token, self.leader_epoch, base_offset, batch, out);
         let log_append_time = if batch.log_append_time {
             batch.max_timestamp

@@ -22,6 +22,7 @@
 mod batch;
 mod condition;
 mod defect;
+mod drain;
 mod effect;
 mod epoch_cache;
 mod follower;
@@ -41,6 +42,7 @@ mod waiting;
 pub use batch::{Acks, BatchMeta, Control, Marker, Origin};
 pub use condition::Condition;
 pub use defect::{Defect, Membership, Remedy, Standing};
+pub use drain::{CopyEnd, Drain, SourceEnd};
 pub use effect::{Appended, Cut, Effect, OfflineReason};
 pub use epoch_cache::{EpochCache, EpochEnd, EpochEntry};
 pub use follower::{FetchPosition, LeaderAnswer, LeaderOffsets};

@@ -298,7 +298,11 @@ impl ProducerState {
     /// transaction during an open one, 52 for a marker of an old coordinator, 87 for a control
     /// batch from a client.
     pub fn check(&self, batch: &BatchMeta, origin: Origin) -> Result<Verdict, ErrorCode> {
-        let is_client = origin != Origin::Coordinator;
+        let is_client = match origin {
+            Origin::Link(_) => return Ok(Verdict::New),
+            Origin::Coordinator => false,
+            Origin::Client | Origin::ClientFromZero => true,
+        };
         if is_client && batch.control.is_some() {
             return Err(ErrorCode::INVALID_RECORD);
         }
@@ -349,6 +353,18 @@ impl ProducerState {
             }
         }
         Ok(Verdict::New)
+    }
+
+    /// Whether a batch would pass for the retry of one that it is not. In a linked partition, producers of
+    /// two clusters can have the same id. A retry has the timestamp of its original.
+    #[must_use]
+    pub fn has_twin(&self, batch: &BatchMeta) -> bool {
+        let is_comparable = batch.producer_id < ProducerId::UNIQUE_FROM
+            && !batch.log_append_time
+            && !batch.transactional
+            && !mutant!("link-keeps-the-producer-ids");
+        is_comparable
+            && matches!(self.check(batch, Origin::Client), Ok(Verdict::Duplicate(it)) if it.timestamp != batch.max_timestamp)
     }
 
     /// Adds the batch at `base_offset`. Returns how to undo this, and the transaction that it

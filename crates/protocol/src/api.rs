@@ -55,6 +55,12 @@ static BY_KEY: [Option<&ApiInfo>; KEY_MAX + 1] = {
 };
 
 impl ApiKey {
+    /// Whether only Ottla has this API. ApiVersions leaves these out, because a feature announces them.
+    #[must_use]
+    pub const fn is_ottlas(self) -> bool {
+        self.0 >= ApiKey::OTTLA_ALTER_LINK.0
+    }
+
     /// `None` if the API does not exist or was removed.
     #[must_use]
     #[inline]
@@ -111,8 +117,9 @@ mod tests {
     #[test]
     fn table_is_sorted_and_complete() {
         assert!(API_TABLE.windows(2).all(|pair| pair[0].key < pair[1].key));
-        assert_eq!(API_TABLE.iter().filter(|info| info.broker).count(), 79);
-        assert_eq!(API_TABLE.iter().filter(|info| info.controller).count(), 42);
+        let kafkas = || API_TABLE.iter().filter(|info| !info.key.is_ottlas());
+        assert_eq!(kafkas().filter(|info| info.broker).count(), 79);
+        assert_eq!(kafkas().filter(|info| info.controller).count(), 42);
         assert_eq!(ApiKey::PRODUCE.info().unwrap().versions, (3, 13));
         assert_eq!(ApiKey(4).info(), None);
         assert_eq!(ApiKey(4).name(), "UNKNOWN");

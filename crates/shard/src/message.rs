@@ -41,6 +41,8 @@ pub enum ShardMessage<D: env::Disk> {
     /// The answer of a transaction coordinator.
     Verified(Box<Verification>, Result<(), ErrorCode>),
     Markers(Vec<WriteMarker>),
+    /// A link appends batches of its source, or looks at the log.
+    Copy(Box<crate::CopyOrder>),
     Fetch(Fetch<D>),
     /// The positions of a follower that wants no records.
     FollowerSynced(partition::Follower, Vec<FetchPartition>),

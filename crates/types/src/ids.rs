@@ -58,6 +58,11 @@ impl LeaderEpoch {
 impl ProducerId {
     /// The batch does not come from an idempotent producer.
     pub const NONE: ProducerId = ProducerId(-1);
+
+    /// Every cluster counts its ids from 0, so two of them hand out the same ones. A cluster with a link
+    /// goes on in a random range from here.
+    #[doc(hidden)]
+    pub const UNIQUE_FROM: ProducerId = ProducerId(1 << 40);
 }
 
 impl ProducerEpoch {

@@ -51,6 +51,7 @@ pub(super) fn input(input: &Input) -> String {
             };
             let from = match origin {
                 Origin::Coordinator => " from a coordinator",
+                Origin::Link(_) => " from a link",
                 Origin::Client | Origin::ClientFromZero => "",
             };
             format!("request {token}{from} has {}, acks={acks}", batch(meta))

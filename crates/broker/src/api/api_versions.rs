@@ -89,6 +89,7 @@ fn answer<E: Env>(context: &Arc<Context<E>>, version: i16) -> ApiVersionsRespons
     ApiVersionsResponse {
         api_keys: SERVED
             .iter()
+            .filter(|served| !served.key.is_ottlas())
             .map(|served| ApiVersion {
                 api_key: served.key.0,
                 min_version: served.min,

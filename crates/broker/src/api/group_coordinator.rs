@@ -62,12 +62,20 @@ pub(crate) async fn ask_in_transaction<E: Env, R: GroupRequest>(
         .await
 }
 
-fn partition_of_group<E: Env>(
+fn partition_of_group<E: Env, R: GroupRequest>(
     call: &Call<'_, E>,
     operation: Operation,
-    request: &impl GroupRequest,
+    request: &R,
 ) -> Result<TopicPartition, ErrorCode> {
     let group_id = request.group_id().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
     call.access.check(operation, Group, group_id)?;
-    partition_of(&call.context.image(), OFFSETS_TOPIC, group_id)
+    let image = call.context.image();
+    // Members and commits need Read.
+    if operation == Read && image.links().holds_group(group_id) {
+        if R::JOINS {
+            call.context.links.member_waits(group_id);
+        }
+        return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    }
+    partition_of(&image, OFFSETS_TOPIC, group_id)
 }

@@ -50,6 +50,11 @@ pub(crate) async fn missing_topics<E: Env>(
     for name in invalid {
         errors.insert(name.clone(), ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
+    if may_create {
+        // A topic that a client makes would keep the link from copying that of the source.
+        let reserved = image.links().reserved_names();
+        valid.retain(|name| !reserved.iter().any(|it| it.has(name)));
+    }
     let wanted = if may_create { valid.len() } else { 0 };
     let mut left = wanted.min(room(context, image, wanted));
     let partitions = usize::try_from(image.broker_config().num_partitions).unwrap_or(1);

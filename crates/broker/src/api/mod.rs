@@ -33,6 +33,7 @@ mod group_coordinator;
 pub(crate) mod init_producer_id;
 mod key_stores;
 mod leader_hints;
+pub(crate) mod links;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
 pub(crate) mod list_offsets;

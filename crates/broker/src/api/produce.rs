@@ -5,14 +5,15 @@
 //!
 //! | Stage | Module | What it does |
 //! |---|---|---|
-//! | 1 | `intake` | judges each batch by what needs no state of its partition, with `checks` and `schemas` |
-//! | 2 | `routes` | passes the accepted batches to their shards, or to the buffer for the bucket |
+//! | 1 | `intake` | judges each batch by what needs no state of its partition, with `checks`, `links` and `schemas` |
+//! | 2 | `routes` | passes the accepted batches to their shards, to the buffer for the bucket, or to a link |
 //! | 3 | `answer` | waits for the replicas, and responds; `gaps` has its rule for sequences |
 //!
 //! The module before: `dispatch`. The modules after: `records/validate`, `shard`.
 
 mod checks;
 mod intake;
+mod links;
 mod schemas;
 
 mod routes;
@@ -49,8 +50,12 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, mut request: ProduceRe
                 .unwrap_or_default();
             match intake.judge(&mut call, topic, data.index, &bytes).await {
                 Ok(accepted) => {
+                    let is_forwarded = accepted.is_forwarded;
                     let produce = answer.await_result(accepted, bytes.len());
-                    routes.add(context, topic.found.ok(), produce);
+                    match is_forwarded {
+                        true => routes.forward(produce),
+                        false => routes.add(context, topic.found.ok(), produce),
+                    }
                 }
                 Err(refusal) => answer.refuse(data.index, refusal, bytes.len()),
             }

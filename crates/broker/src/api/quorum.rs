@@ -14,7 +14,7 @@ use crate::net::answer::Reply;
 needs!(VoteRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchSnapshotRequest,
     UpdateRaftVoterRequest, BrokerRegistrationRequest, BrokerHeartbeatRequest,
     ControllerRegistrationRequest, AlterPartitionRequest, AllocateProducerIdsRequest,
-    AssignReplicasToDirsRequest: only ClusterAction on Cluster);
+    AssignReplicasToDirsRequest, OttlaNoteLinkRequest: only ClusterAction on Cluster);
 needs!(AddRaftVoterRequest, RemoveRaftVoterRequest: only Alter on Cluster);
 needs!(DescribeQuorumRequest: only Describe on Cluster);
 
@@ -111,5 +111,5 @@ with_error! {
     BrokerRegistrationResponse BrokerHeartbeatResponse ControllerRegistrationResponse
     AlterPartitionResponse AllocateProducerIdsResponse AssignReplicasToDirsResponse
     CreateDelegationTokenResponse RenewDelegationTokenResponse ExpireDelegationTokenResponse
-    DescribeDelegationTokenResponse
+    DescribeDelegationTokenResponse OttlaAlterLinkResponse OttlaNoteLinkResponse
 }

@@ -38,7 +38,11 @@ impl<E: Env> ProducerIds<E> {
     /// The controller could not allocate a block.
     pub async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let mut block = self.block.lock().await;
-        if block.is_empty() {
+        // A link has moved the cluster to other ids, because its source has these, too.
+        let unique_from = ProducerId::UNIQUE_FROM.0;
+        let is_outdated =
+            block.start < unique_from && self.image.borrow().next_producer_id() >= unique_from;
+        if block.is_empty() || is_outdated {
             *block = self.allocate().await.map_err(|error| match error {
                 ErrorCode::KAFKA_STORAGE_ERROR => error,
                 // All clients try again after this error. Kafka uses it, too.

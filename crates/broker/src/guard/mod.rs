@@ -45,7 +45,7 @@ const LOGIN_MEMORY_BYTES: usize = 4 * 1024 * 1024;
 
 /// What all connections of a node share for security.
 pub(crate) struct Guard {
-    authorizer: Option<Authorizer>,
+    pub authorizer: Option<Authorizer>,
     node_accounts: accounts::NodeAccounts,
     pub quotas: quotas::Quotas,
     pub audit: audit::Audit,

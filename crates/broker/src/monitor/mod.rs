@@ -102,6 +102,8 @@ pub struct Sample {
     pub throttled: Vec<(&'static str, Duration)>,
     /// `None` on a node without a bucket.
     pub bucket: Option<findings::BucketStatus>,
+    #[doc(hidden)]
+    pub links: Vec<protocol::ottla_describe_links_response::LinkReport>,
     /// Whether all shards, coordinators and the quorum task have answered, and no lag is unknown.
     pub is_complete: bool,
 }
@@ -197,6 +199,7 @@ impl<E: Env> Monitor<E> {
             rejections: context.telemetry.rejections.all().collect(),
             throttled: context.guard.quotas.muted(),
             bucket: bucket::status(context),
+            links: context.links.report().links,
             image,
             is_complete: is_complete && has_all_lags,
         }

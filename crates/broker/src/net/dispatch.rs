@@ -165,6 +165,10 @@ apis! {
     DeleteShareGroupOffsetsRequest 0..=0, MIB => share_offsets::delete;
     StreamsGroupTopologyDescriptionUpdateRequest 0..=0, MIB => streams_groups::update_description;
     UnregisterControllerRequest 0..=0, 4 * KIB => cluster_admin::unregister_controller;
+    OttlaAlterLinkRequest 0..=0, MIB => links::alter;
+    OttlaDescribeLinksRequest 0..=0, 4 * KIB => links::describe;
+    OttlaNoteLinkRequest 0..=0, 16 * MIB => quorum::controller;
+    OttlaApplyLinkRequest 0..=0, 16 * MIB => links::apply;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

@@ -91,8 +91,9 @@ impl<E: Env> Node<E> {
         process: Process,
         before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<Node<E>, StartError> {
-        if config.cluster.objects.is_some() && config.features == features::SUPPORTED {
-            config.features = features::WITH_BUCKET;
+        if config.features == features::SUPPORTED {
+            config.features =
+                features::of_node(config.cluster.objects.is_some(), process.links.is_some());
         }
         config.check().map_err(StartError::Settings)?;
         let (ready, is_ready) = watch::channel(false);
@@ -279,6 +280,9 @@ impl<E: Env> Node<E> {
             );
             node.start_broker(incarnation_id, began, tally);
             node.watch_log_dirs();
+            if let Some(links) = context.cluster.process.links.clone() {
+                node.tasks.spawn("links", links.run(context.links.clone()));
+            }
         }
         if let Some(endpoint) = endpoint {
             let applicant = Applicant {

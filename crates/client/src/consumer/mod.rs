@@ -29,7 +29,8 @@ mod options;
 mod peek;
 mod requests;
 mod responses;
-mod session;
+#[doc(hidden)]
+pub mod session;
 
 pub use decode::ConsumerRecord;
 pub use options::{ConsumerOptions, Reset, Start};

@@ -22,14 +22,14 @@ const EPOCH_NONE: i32 = -1;
 
 /// A partition in a fetch request.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Wanted {
+pub struct Wanted {
     pub topic_id: Uuid,
     pub partition: FetchPartition,
 }
 
 /// The session fields and partitions of a fetch request.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct SessionRequest {
+pub struct SessionRequest {
     pub session_id: i32,
     pub session_epoch: i32,
     pub topics: Vec<FetchTopic>,
@@ -37,7 +37,7 @@ pub(super) struct SessionRequest {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Session {
+pub struct Session {
     id: i32,
     epoch: i32,
     /// The partitions in the broker's session.

@@ -46,6 +46,8 @@ impl Ask<GroupCoordinator> for ConsumerGroupHeartbeat {
 }
 
 impl GroupRequest for ConsumerGroupHeartbeat {
+    const JOINS: bool = true;
+
     fn group_id(&self) -> Option<&Str> {
         Some(&self.request.group_id)
     }

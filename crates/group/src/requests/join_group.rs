@@ -132,6 +132,8 @@ fn join_consumer_group(with: &mut With<'_>, join: &Join<'_>) {
 }
 
 impl GroupRequest for JoinGroup {
+    const JOINS: bool = true;
+
     fn group_id(&self) -> Option<&Str> {
         Some(&self.request.group_id)
     }

@@ -17,6 +17,7 @@ mod consumer_group_heartbeat;
 mod share_group_heartbeat;
 mod streams_group_heartbeat;
 
+mod copy_offsets;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -41,6 +42,7 @@ use crate::record::Record;
 use crate::share::{StateWork, StateWorkDone};
 
 pub use consumer_group_heartbeat::ConsumerGroupHeartbeat;
+pub use copy_offsets::CopyOffsets;
 pub use delete_group::DeleteGroup;
 pub use delete_topics::DeleteTopics;
 pub use describe_consumer_group::DescribeConsumerGroup;
@@ -92,6 +94,7 @@ state_machine::requests! {
     AlterShareOffsets(AlterShareOffsets),
     DeleteShareOffsets(DeleteShareOffsets),
     StateWorkDone(StateWorkDone),
+    CopyOffsets(CopyOffsets),
     => StateWork(StateWork),
 }
 
@@ -102,6 +105,9 @@ pub trait GroupRequest: Kind<Response> + Into<Request> {
     /// The error if a coordinator got the request but did not answer it. Its records may be in the
     /// log.
     const UNANSWERED: ErrorCode = ErrorCode::NOT_COORDINATOR;
+
+    /// Whether a consumer joins its group with this request.
+    const JOINS: bool = false;
 
     /// `None` for requests to all partitions.
     fn group_id(&self) -> Option<&Str> {

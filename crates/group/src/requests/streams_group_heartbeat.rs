@@ -48,6 +48,8 @@ impl Ask<GroupCoordinator> for StreamsGroupHeartbeat {
 }
 
 impl GroupRequest for StreamsGroupHeartbeat {
+    const JOINS: bool = true;
+
     fn group_id(&self) -> Option<&Str> {
         Some(&self.request.group_id)
     }

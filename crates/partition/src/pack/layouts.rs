@@ -61,7 +61,7 @@ packed! { struct BatchMeta {
     max_timestamp, log_append_time
 } }
 packed! { enum Acks { 0 None, 1 Leader, 2 All, } }
-packed! { enum Origin { 0 Client, 1 ClientFromZero, 2 Coordinator, } }
+packed! { enum Origin { 0 Client, 1 ClientFromZero, 2 Coordinator, 3 Link(base_offset), } }
 packed! { enum Control { 0 EndTransaction { marker, coordinator_epoch }, 1 Other, } }
 packed! { enum Marker { 0 Commit, 1 Abort, } }
 packed! { enum Durability { 0 Synced, 1 Replicated, } }

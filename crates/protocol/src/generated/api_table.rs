@@ -187,6 +187,14 @@ impl ApiKey {
     pub const STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: ApiKey = ApiKey(93);
     /// UnregisterController, versions 0.
     pub const UNREGISTER_CONTROLLER: ApiKey = ApiKey(94);
+    /// OttlaAlterLink, versions 0.
+    pub const OTTLA_ALTER_LINK: ApiKey = ApiKey(1000);
+    /// OttlaDescribeLinks, versions 0.
+    pub const OTTLA_DESCRIBE_LINKS: ApiKey = ApiKey(1001);
+    /// OttlaNoteLink, versions 0.
+    pub const OTTLA_NOTE_LINK: ApiKey = ApiKey(1002);
+    /// OttlaApplyLink, versions 0.
+    pub const OTTLA_APPLY_LINK: ApiKey = ApiKey(1003);
 }
 
 /// All APIs that are not retired, by key.
@@ -1009,5 +1017,41 @@ pub static API_TABLE: &[ApiInfo] = &[
         flexible_from: 0,
         broker: true,
         controller: true,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_ALTER_LINK,
+        name: "OttlaAlterLink",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: true,
+        controller: false,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_DESCRIBE_LINKS,
+        name: "OttlaDescribeLinks",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: true,
+        controller: false,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_NOTE_LINK,
+        name: "OttlaNoteLink",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: false,
+        controller: true,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_APPLY_LINK,
+        name: "OttlaApplyLink",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: true,
+        controller: false,
     },
 ];

@@ -69,6 +69,14 @@ pub enum MetadataRecord {
     OttlaHeadRecord(OttlaHeadRecord),
     /// Type 10001.
     OttlaBucketRecord(OttlaBucketRecord),
+    /// Type 10002.
+    OttlaLinkRecord(OttlaLinkRecord),
+    /// Type 10003.
+    OttlaLinkedTopicRecord(OttlaLinkedTopicRecord),
+    /// Type 10004.
+    OttlaLinkedPartitionRecord(OttlaLinkedPartitionRecord),
+    /// Type 10005.
+    OttlaLinkItemRecord(OttlaLinkItemRecord),
 }
 
 impl MetadataRecord {
@@ -105,6 +113,10 @@ impl MetadataRecord {
             MetadataRecord::UnregisterControllerRecord(_) => 29,
             MetadataRecord::OttlaHeadRecord(_) => 10000,
             MetadataRecord::OttlaBucketRecord(_) => 10001,
+            MetadataRecord::OttlaLinkRecord(_) => 10002,
+            MetadataRecord::OttlaLinkedTopicRecord(_) => 10003,
+            MetadataRecord::OttlaLinkedPartitionRecord(_) => 10004,
+            MetadataRecord::OttlaLinkItemRecord(_) => 10005,
         }
     }
 
@@ -149,6 +161,10 @@ impl MetadataRecord {
             MetadataRecord::UnregisterControllerRecord(_) => UnregisterControllerRecord::VERSIONS.1,
             MetadataRecord::OttlaHeadRecord(_) => OttlaHeadRecord::VERSIONS.1,
             MetadataRecord::OttlaBucketRecord(_) => OttlaBucketRecord::VERSIONS.1,
+            MetadataRecord::OttlaLinkRecord(_) => OttlaLinkRecord::VERSIONS.1,
+            MetadataRecord::OttlaLinkedTopicRecord(_) => OttlaLinkedTopicRecord::VERSIONS.1,
+            MetadataRecord::OttlaLinkedPartitionRecord(_) => OttlaLinkedPartitionRecord::VERSIONS.1,
+            MetadataRecord::OttlaLinkItemRecord(_) => OttlaLinkItemRecord::VERSIONS.1,
         }
     }
 
@@ -222,6 +238,16 @@ impl MetadataRecord {
             )?),
             10000 => MetadataRecord::OttlaHeadRecord(OttlaHeadRecord::decode(&mut r, version)?),
             10001 => MetadataRecord::OttlaBucketRecord(OttlaBucketRecord::decode(&mut r, version)?),
+            10002 => MetadataRecord::OttlaLinkRecord(OttlaLinkRecord::decode(&mut r, version)?),
+            10003 => MetadataRecord::OttlaLinkedTopicRecord(OttlaLinkedTopicRecord::decode(
+                &mut r, version,
+            )?),
+            10004 => MetadataRecord::OttlaLinkedPartitionRecord(
+                OttlaLinkedPartitionRecord::decode(&mut r, version)?,
+            ),
+            10005 => {
+                MetadataRecord::OttlaLinkItemRecord(OttlaLinkItemRecord::decode(&mut r, version)?)
+            }
             _ => return Err(DecodeError::UnknownRecordType(api_key)),
         };
         r.expect_end()?;
@@ -266,6 +292,10 @@ impl MetadataRecord {
             MetadataRecord::UnregisterControllerRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::OttlaHeadRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::OttlaBucketRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaLinkRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaLinkedTopicRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaLinkedPartitionRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaLinkItemRecord(m) => m.encode(&mut w, version)?,
         }
         Ok(w.into_bytes())
     }
@@ -442,5 +472,29 @@ impl From<OttlaHeadRecord> for MetadataRecord {
 impl From<OttlaBucketRecord> for MetadataRecord {
     fn from(record: OttlaBucketRecord) -> Self {
         MetadataRecord::OttlaBucketRecord(record)
+    }
+}
+
+impl From<OttlaLinkRecord> for MetadataRecord {
+    fn from(record: OttlaLinkRecord) -> Self {
+        MetadataRecord::OttlaLinkRecord(record)
+    }
+}
+
+impl From<OttlaLinkedTopicRecord> for MetadataRecord {
+    fn from(record: OttlaLinkedTopicRecord) -> Self {
+        MetadataRecord::OttlaLinkedTopicRecord(record)
+    }
+}
+
+impl From<OttlaLinkedPartitionRecord> for MetadataRecord {
+    fn from(record: OttlaLinkedPartitionRecord) -> Self {
+        MetadataRecord::OttlaLinkedPartitionRecord(record)
+    }
+}
+
+impl From<OttlaLinkItemRecord> for MetadataRecord {
+    fn from(record: OttlaLinkItemRecord) -> Self {
+        MetadataRecord::OttlaLinkItemRecord(record)
     }
 }

@@ -179,8 +179,20 @@ pub mod offset_fetch_request;
 pub mod offset_fetch_response;
 pub mod offset_for_leader_epoch_request;
 pub mod offset_for_leader_epoch_response;
+pub mod ottla_alter_link_request;
+pub mod ottla_alter_link_response;
+pub mod ottla_apply_link_request;
+pub mod ottla_apply_link_response;
 pub mod ottla_bucket_record;
+pub mod ottla_describe_links_request;
+pub mod ottla_describe_links_response;
 pub mod ottla_head_record;
+pub mod ottla_link_item_record;
+pub mod ottla_link_record;
+pub mod ottla_linked_partition_record;
+pub mod ottla_linked_topic_record;
+pub mod ottla_note_link_request;
+pub mod ottla_note_link_response;
 pub mod partition_change_record;
 pub mod partition_record;
 pub mod produce_request;
@@ -465,8 +477,20 @@ pub use offset_fetch_request::OffsetFetchRequest;
 pub use offset_fetch_response::OffsetFetchResponse;
 pub use offset_for_leader_epoch_request::OffsetForLeaderEpochRequest;
 pub use offset_for_leader_epoch_response::OffsetForLeaderEpochResponse;
+pub use ottla_alter_link_request::OttlaAlterLinkRequest;
+pub use ottla_alter_link_response::OttlaAlterLinkResponse;
+pub use ottla_apply_link_request::OttlaApplyLinkRequest;
+pub use ottla_apply_link_response::OttlaApplyLinkResponse;
 pub use ottla_bucket_record::OttlaBucketRecord;
+pub use ottla_describe_links_request::OttlaDescribeLinksRequest;
+pub use ottla_describe_links_response::OttlaDescribeLinksResponse;
 pub use ottla_head_record::OttlaHeadRecord;
+pub use ottla_link_item_record::OttlaLinkItemRecord;
+pub use ottla_link_record::OttlaLinkRecord;
+pub use ottla_linked_partition_record::OttlaLinkedPartitionRecord;
+pub use ottla_linked_topic_record::OttlaLinkedTopicRecord;
+pub use ottla_note_link_request::OttlaNoteLinkRequest;
+pub use ottla_note_link_response::OttlaNoteLinkResponse;
 pub use partition_change_record::PartitionChangeRecord;
 pub use partition_record::PartitionRecord;
 pub use produce_request::ProduceRequest;
@@ -721,6 +745,14 @@ macro_rules! with_all_messages {
         OffsetFetchResponse
         OffsetForLeaderEpochRequest
         OffsetForLeaderEpochResponse
+        OttlaAlterLinkRequest
+        OttlaAlterLinkResponse
+        OttlaApplyLinkRequest
+        OttlaApplyLinkResponse
+        OttlaDescribeLinksRequest
+        OttlaDescribeLinksResponse
+        OttlaNoteLinkRequest
+        OttlaNoteLinkResponse
         ProduceRequest
         ProduceResponse
         PushTelemetryRequest
@@ -832,6 +864,10 @@ macro_rules! with_all_messages {
         NoOpRecord
         OttlaBucketRecord
         OttlaHeadRecord
+        OttlaLinkItemRecord
+        OttlaLinkRecord
+        OttlaLinkedPartitionRecord
+        OttlaLinkedTopicRecord
         PartitionChangeRecord
         PartitionRecord
         ProducerIdsRecord

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Env, Seen};
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
+use partition::{Acks, Condition, Cut, Effect, Gate, Input, Origin, Replica, ReplicaConfig};
 use records::BatchHeader;
 use storage::error::AppendError;
 use storage::pulse::Pulse;
@@ -265,7 +265,14 @@ impl<E: Env> Partition<E> {
             input,
             Input::FollowerFetched { .. } | Input::CheckFollowers { .. }
         );
-        let is_copy = matches!(input, Input::Replicate { .. });
+        let is_copy = matches!(
+            input,
+            Input::Replicate { .. }
+                | Input::Append {
+                    origin: Origin::Link(_),
+                    ..
+                }
+        );
         let log = &mut self.state.driver.log;
         let rolls_early =
             || log.can_roll() && log.segments() < 8 && work.node.env.buggify("roll early");

@@ -5,18 +5,27 @@ use partition::{Acks, Input, Origin};
 use records::BatchHeader;
 use state_machine::{Proposal, Refused};
 use storage::batch_meta;
-use types::NextOffset;
+use tokio::sync::oneshot;
+use types::{ErrorCode, NextOffset};
 
 use super::Partition;
 use crate::diskless::replica::point_to_bucket;
 use crate::message::{DeleteRecords, Produce};
 use crate::task::work::Work;
 use crate::tiers;
+use crate::write::copies::{self, Copied, CopyOrder, CopyState};
+use crate::write::requests::Request;
 
 const LOGGER: &str = "ottla_broker::shard::appends";
 
+/// How long a link waits for the commit of its batches before it looks at the log again.
+const COPY_COMMIT_MS: i64 = 10_000;
+
 impl<E: Env> Partition<E> {
     pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce, origin: Origin) {
+        if let Some(error) = copies::refusal(&self.state, &produce.batch.header) {
+            return produce.refuse(error);
+        }
         // Later batches can have overtaken this one, and append times must not go back.
         if produce.batch.log_append_time.is_some() && !types::mutant!("WIR-append-time") {
             produce.batch.renew_append_time(work.node.now().wall.into());
@@ -48,6 +57,56 @@ impl<E: Env> Partition<E> {
         self.step(work, input, Some((&proposal.batch, &header)));
         let end = self.state.replica.log_end();
         (end > proposal.at.log_end).then_some(end).ok_or(Refused)
+    }
+
+    /// Appends the batches of a link. After an error, the log can have some of them.
+    pub fn copy_from_source(
+        &mut self,
+        work: &mut Work<E>,
+        order: &CopyOrder,
+    ) -> Result<Copied, ErrorCode> {
+        self.state.replica.check_leader(Some(order.leader_epoch))?;
+        if let Some(error) = self.appends.refusal(&self.state) {
+            return Err(error);
+        }
+        if !order.batches.is_empty() {
+            copies::admit(&self.state, order)?;
+        }
+        let mut committed = None;
+        for (index, batch) in order.batches.iter().enumerate() {
+            let token = if index + 1 < order.batches.len() {
+                self.appends.requests.token()
+            } else {
+                let (reply, result) = oneshot::channel();
+                committed = Some(result);
+                let deadline = self.state.node.deadline(COPY_COMMIT_MS);
+                self.appends
+                    .requests
+                    .add(Request::Marker(reply), Some(deadline))
+            };
+            // The checksum does not cover the leader epoch.
+            let header = BatchHeader {
+                leader_epoch: order.leader_epoch,
+                ..*batch.header()
+            };
+            let input = Input::Append {
+                token,
+                batch: batch_meta::of_batch(&header, batch.bytes()),
+                acks: Acks::All,
+                origin: Origin::Link(header.base_offset),
+                expected: None,
+            };
+            let before = self.state.replica.log_end();
+            self.step(work, input, Some((batch.bytes(), &header)));
+            if self.state.replica.log_end() == before {
+                return Err(match self.state.replica.has_min_isr() {
+                    true => ErrorCode::KAFKA_STORAGE_ERROR,
+                    false => ErrorCode::NOT_ENOUGH_REPLICAS,
+                });
+            }
+        }
+        let state = CopyState::of(&self.state);
+        Ok(Copied { state, committed })
     }
 
     /// Advances the start of the log for a DeleteRecords request.

@@ -3,7 +3,7 @@
 use env::Env;
 use storage::time_lookup::Search;
 use tier::{Part, TieredSearch, TimeGoal};
-use types::{ErrorCode, LeaderEpoch, Offset};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
 
 use super::plan::read_error;
 use crate::message::{EpochAnswer, EpochQuery, OffsetFound, OffsetQuery, OffsetSpec};
@@ -115,6 +115,18 @@ pub(crate) fn epoch_end<E: Env>(state: &PartitionState<E>, query: &EpochQuery) -
         .replica
         .end_offset_for_leader_epoch(query.current_leader_epoch, query.leader_epoch);
     match ended {
+        // The records of the source end where the copy does. Until the switch, that is open.
+        Ok(_) if state.is_epoch_of_source(query.leader_epoch) => {
+            let linked =
+                (state.registration.linked.as_ref()).filter(|it| it.topic.phase.is_switched());
+            EpochAnswer {
+                leader_epoch: query.leader_epoch,
+                end_offset: linked
+                    .and_then(|it| it.progress.end)
+                    .unwrap_or(NextOffset(i64::MAX)),
+                ..EpochAnswer::failed(query.index, ErrorCode::NONE)
+            }
+        }
         Ok(Some(end)) => EpochAnswer {
             index: query.index,
             error: ErrorCode::NONE,

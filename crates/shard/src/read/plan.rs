@@ -45,6 +45,19 @@ impl<E: Env> Planner<'_, E> {
         if !wanted.offset.is_before(state.replica.end_for(isolation)) && state.is_cut_off() {
             return FetchAnswer::lasting_failure(wanted.index, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
+        let wanted = &FetchPartition {
+            last_fetched_epoch: wanted
+                .last_fetched_epoch
+                .filter(|it| !state.is_epoch_of_source(*it)),
+            ..*wanted
+        };
+        // A consumer that comes from the source can be ahead of the copy. It waits, and keeps its offset.
+        if state.registration.copy().is_some() && wanted.offset > state.replica.log_end().position()
+        {
+            let end = Place::Log(Readable::UpTo(state.replica.end_for(isolation)));
+            let place = (state.replica.check_leader(wanted.current_leader_epoch)).map(|()| end);
+            return self.read(wanted, place, isolation, budget);
+        }
         if let Some(head) = state.head().filter(|_| config.tiers.is_some())
             && wanted.offset < local_start(state, head)
         {

@@ -44,6 +44,12 @@ impl<E: Env> PartitionState<E> {
         self.registration.head.as_deref()
     }
 
+    /// Whether a consumer that names this leader epoch has read its last record at the source of a link.
+    pub fn is_epoch_of_source(&self, epoch: LeaderEpoch) -> bool {
+        let linked = self.registration.linked.as_ref();
+        linked.is_some_and(|it| (LeaderEpoch(0)..it.topic.first_epoch).contains(&epoch))
+    }
+
     /// The first offset that clients can read.
     pub fn log_start(&self) -> Offset {
         let local = self.replica.log_start();

@@ -46,6 +46,12 @@ impl<E: Env> Shard<E> {
                     }
                 }
             }
+            ShardMessage::Copy(order) => {
+                let open = self.open_slot(&order.partition);
+                let copied =
+                    open.and_then(|(partition, work)| partition.copy_from_source(work, &order));
+                let _ = order.reply.send(copied);
+            }
             ShardMessage::Fetch(fetch) => self.fetch(fetch),
             ShardMessage::FollowerSynced(follower, partitions) => {
                 self.follower_synced(follower, &partitions)

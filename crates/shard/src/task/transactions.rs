@@ -122,6 +122,11 @@ impl<E: Env> Hosted<E> {
 
     pub fn write_marker(&mut self, work: &mut Work<E>, order: WriteMarker) {
         let partition = &mut self.partition;
+        if partition.state.registration.copy().is_some() {
+            // A producer can add a copy to its transaction, but has written nothing to it.
+            let _ = order.reply.send(partition.state.replica.check_leader(None));
+            return;
+        }
         let Producer { id, epoch } = order.producer;
         if let Err(error) =
             partition

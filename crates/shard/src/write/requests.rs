@@ -16,6 +16,7 @@ pub(crate) enum Request {
         /// The batch uses this memory even if its client has gone.
         held: Option<SharedHeld>,
     },
+    /// A marker, or the last batch that a link has sent.
     Marker(Reply<()>),
     Deletion(Reply<Offset>),
 }

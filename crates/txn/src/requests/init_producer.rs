@@ -63,6 +63,12 @@ impl InitProducer {
             if txn.is_exhausted() {
                 sometimes!(Uncommon: "a new producer finds the epochs used up");
                 txn.change_id(self.unused_id);
+            } else if self.current.is_none()
+                && txn.producer.id < ProducerId::UNIQUE_FROM
+                && self.unused_id >= ProducerId::UNIQUE_FROM
+            {
+                // The source of a link may have a producer with the old id, and a higher epoch.
+                txn.change_id(self.unused_id);
             }
         }
         let producer = txn.producer;

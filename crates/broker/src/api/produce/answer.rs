@@ -88,6 +88,7 @@ impl Answer {
             batch,
             writer,
             acks,
+            ..
         } = accepted;
         let (place, _) = self.add_partition(partition.partition.0, sent_bytes);
         if let Some(counted) = &mut self.counted {

@@ -14,6 +14,7 @@ use shard::Writer;
 use types::{ErrorCode, Mono, TopicPartition, Wall};
 
 use super::checks::{Refusal, Validator, admit};
+use super::links;
 use crate::api::Call;
 use crate::guard::{Topic, TransactionalId, Write};
 
@@ -44,6 +45,8 @@ pub(super) struct Accepted {
     pub batch: Validated,
     pub writer: Option<Box<Writer>>,
     pub acks: Acks,
+    /// Whether it goes to the source of a link.
+    pub is_forwarded: bool,
 }
 
 impl<'a, E: Env> Intake<'a, E> {
@@ -97,9 +100,11 @@ impl<'a, E: Env> Intake<'a, E> {
         index: i32,
         bytes: &Bytes,
     ) -> Result<Accepted, Refusal> {
-        let (partition, policy) =
+        let (partition, mut policy) =
             admit(call, self.image, topic, index, bytes, self.acks, self.now)?;
         self.name_once(partition)?;
+        let is_forwarded =
+            links::is_forwarded(self.image, topic.found?, index, bytes, &mut policy)?;
         let mut batch = self.validator.validate(call, bytes, &policy).await?;
         if let Ok(topic) = topic.found
             && let Some(depth) = self.image.schema_validation(topic)
@@ -109,6 +114,7 @@ impl<'a, E: Env> Intake<'a, E> {
         }
         Ok(Accepted {
             partition,
+            is_forwarded,
             writer: self.writer_of(&batch, call.to.version)?,
             batch,
             acks: self

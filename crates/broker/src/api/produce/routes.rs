@@ -1,4 +1,4 @@
-//! Passes accepted batches to their shards, or to the buffer for the bucket.
+//! Passes accepted batches to their shards, to the buffer for the bucket, or to a link.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use crate::context::Context;
 pub(super) struct Routes {
     for_disks: ByShard<Produce>,
     diskless: Vec<Produce>,
+    forwarded: Vec<Produce>,
 }
 
 impl Routes {
@@ -34,6 +35,10 @@ impl Routes {
         }
     }
 
+    pub fn forward(&mut self, produce: Produce) {
+        self.forwarded.push(produce);
+    }
+
     /// `held` is the memory of the batches.
     pub async fn send<E: Env>(
         self,
@@ -42,6 +47,10 @@ impl Routes {
         held: SharedHeld,
         began: Mono,
     ) {
+        for mut produce in self.forwarded {
+            produce.held = Some(held.clone());
+            call.context.links.forward(produce);
+        }
         send(call.context, self.for_disks, &held, began).await;
         if !self.diskless.is_empty() {
             let request = (call.peer.addr.ip(), began);

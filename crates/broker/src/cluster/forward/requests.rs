@@ -24,12 +24,12 @@ routes! {
     IncrementalAlterConfigsRequest, UpdateFeaturesRequest, ElectLeadersRequest,
     AlterPartitionReassignmentsRequest, CreateAclsRequest, DeleteAclsRequest,
     AlterUserScramCredentialsRequest, AlterClientQuotasRequest,
-    UnregisterControllerRequest => Route::Write;
+    UnregisterControllerRequest, OttlaAlterLinkRequest => Route::Write;
 
     ListPartitionReassignmentsRequest => Route::Read;
 
     BrokerRegistrationRequest, BrokerHeartbeatRequest, ControllerRegistrationRequest,
-    AlterPartitionRequest, AllocateProducerIdsRequest, AssignReplicasToDirsRequest
+    AlterPartitionRequest, AllocateProducerIdsRequest, AssignReplicasToDirsRequest, OttlaNoteLinkRequest
         => Route::Direct(|response| response.error_code);
 }
 

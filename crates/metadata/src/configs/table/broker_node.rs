@@ -13,6 +13,8 @@ keys! {
         "What the node is: broker, controller or both." Implemented;
     hidden "ottla.http.listener" String null [Any] Medium ReadOnly
         "HOST:PORT for metrics, probes and the console, or `off`. If it is not set, the node takes the first free port from 127.0.0.1:9404 on." Implemented;
+    hidden "ottla.links.dir" String null [NonEmpty] Medium ReadOnly
+        "The directory with a client file NAME.properties for each link: the address of its source, and its TLS and SASL settings. The default is the directory `links` beside the configuration file." Implemented;
     hidden "ottla.schemas.listener" String null [Any] Medium ReadOnly
         "HOST:PORT for the schema registry, or https://HOST:PORT with the key store in ssl.keystore.location. If it is not set, or `off`, the node runs no registry." Implemented;
     hidden "ottla.log.level" String "info" [Any] Low ReadOnly

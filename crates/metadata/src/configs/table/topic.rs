@@ -57,6 +57,8 @@ keys! {
         "When a record is acknowledged with acks=all: synced, after all in-sync replicas have made it durable with an fsync; replicated, after all in-sync replicas have written it to the operating system." Implemented;
     hidden "ottla.schema.validation" String "none" [OneOf(&["none", "id", "payload"])] Medium ClusterWide
         "What the broker checks of each value: id, that it names a schema of the subject TOPIC-value; payload, also that it has that schema. Tombstones pass. Each broker needs ottla.schemas.listener." Implemented;
+    hidden "ottla.sealed.by" List "" [Any] Low ClusterWide
+        "While this list has an entry, the topic takes no records from producers. A link of another cluster adds one when it takes the topic over." Implemented;
     hidden "ottla.share.delay.ms" Long "0" [AtLeast(0)] Medium ClusterWide
         "How long after its timestamp a record is delivered to share groups." Implemented;
     hidden "ottla.trust.compressed.batches" Boolean "false" [Any] Low ClusterWide

@@ -1,0 +1,188 @@
+//! How the records of links change an image, and which records make it again.
+
+use std::sync::Arc;
+
+use protocol::{
+    MetadataRecord, OttlaLinkItemRecord, OttlaLinkRecord, OttlaLinkedPartitionRecord,
+    OttlaLinkedTopicRecord, Str,
+};
+use types::{TopicPartition, Uuid};
+
+use super::{
+    ItemKind, ItemState, Link, Linked, LinkedTopic, Links, Progress, SEALED_BY, item_record,
+};
+use crate::{ConfigResource, Image, ImageError, PartitionRegistration, ResourceType, TopicImage};
+
+impl Links {
+    pub(crate) fn forget_topic(&mut self, id: Uuid) {
+        self.topics.remove(&id);
+    }
+
+    pub(crate) fn for_new_partition(&self, topic_id: Uuid) -> Option<Arc<Linked>> {
+        Some(Arc::new(Linked {
+            topic: self.topic(topic_id)?.clone(),
+            progress: Progress::default(),
+        }))
+    }
+}
+
+impl TopicImage {
+    /// Its partitions, if it is linked.
+    #[doc(hidden)]
+    pub fn linked_partitions(&self) -> impl Iterator<Item = (TopicPartition, &Linked)> {
+        let partitions = self.partitions.iter();
+        partitions.filter_map(|(index, it)| Some((self.id_of(*index), it.linked.as_deref()?)))
+    }
+}
+
+impl Image {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn links(&self) -> &Links {
+        &self.links
+    }
+
+    #[doc(hidden)]
+    pub fn topics_of_link(
+        &self,
+        link: Uuid,
+    ) -> impl Iterator<Item = (&Arc<TopicImage>, &LinkedTopic)> {
+        let own = self
+            .links
+            .topics
+            .iter()
+            .filter(move |(_, it)| it.link == link);
+        own.filter_map(|(id, linked)| Some((self.topic_by_id(*id)?, &**linked)))
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn registration(&self, id: TopicPartition) -> Option<&Arc<PartitionRegistration>> {
+        self.topic_by_id(id.topic_id)?.partition(id.partition.0)
+    }
+
+    /// The entries of [`SEALED_BY`] for a topic.
+    #[doc(hidden)]
+    pub fn seals(&self, topic: &Str) -> impl Iterator<Item = &str> {
+        let own = self.configs(&ConfigResource::new(ResourceType::Topic, topic.clone()));
+        let entries = own.get(SEALED_BY).into_iter().flat_map(|it| it.split(','));
+        entries.map(str::trim).filter(|it| !it.is_empty())
+    }
+
+    /// The records of all links. They follow those of the topics.
+    #[doc(hidden)]
+    pub fn link_records(&self) -> impl Iterator<Item = MetadataRecord> {
+        let links = self
+            .links
+            .all()
+            .map(|it| MetadataRecord::from(it.to_record()));
+        let topics = self.links.topics.iter().flat_map(|(id, linked)| {
+            let partitions =
+                (self.topic_by_id(*id).into_iter()).flat_map(|it| it.linked_partitions());
+            let partitions =
+                partitions.map(|(id, it)| MetadataRecord::from(it.progress.to_record(id)));
+            std::iter::once(linked.to_record(*id).into()).chain(partitions)
+        });
+        let items = self.links.items.iter();
+        let items =
+            items.map(|((kind, key), (link, state))| item_record(*link, *kind, key, Some(*state)));
+        links.chain(topics).chain(items)
+    }
+
+    pub(crate) fn set_link(&mut self, record: &OttlaLinkRecord) -> Result<(), ImageError> {
+        let id = record.link_id;
+        if record.is_deleted {
+            self.links.links.remove(&id);
+            self.links.items.retain(|(owner, _)| *owner != id);
+            return Ok(());
+        }
+        let link = Link::from_record(record).map_err(|why| invalid(id, why))?;
+        self.links.links.insert(id, Arc::new(link));
+        Ok(())
+    }
+
+    pub(crate) fn set_linked_topic(
+        &mut self,
+        record: &OttlaLinkedTopicRecord,
+    ) -> Result<(), ImageError> {
+        let linked =
+            LinkedTopic::from_record(record).map_err(|why| invalid(record.link_id, why))?;
+        let (id, linked) = (record.topic_id, Arc::new(linked));
+        let what = || format!("topic with id {id}");
+        let topic = self
+            .topic_by_id(id)
+            .cloned()
+            .ok_or_else(|| ImageError::Missing { what: what() })?;
+        self.change_partitions(&topic, |partition| {
+            let progress = partition.linked.as_ref().map(|it| it.progress.clone());
+            partition.linked = Some(Arc::new(Linked {
+                topic: linked.clone(),
+                progress: progress.unwrap_or_default(),
+            }));
+        });
+        self.links.topics.insert(id, linked);
+        Ok(())
+    }
+
+    pub(crate) fn set_progress(
+        &mut self,
+        record: &OttlaLinkedPartitionRecord,
+    ) -> Result<(), ImageError> {
+        let (topic_id, index) = (record.topic_id, record.partition_id);
+        let found = self
+            .topic_by_id(topic_id)
+            .and_then(|it| it.partition(index));
+        let Some((old, topic)) = found.zip(self.links.topic(topic_id)) else {
+            let what = format!("linked partition {topic_id}:{index}");
+            return Err(ImageError::Missing { what });
+        };
+        let linked = Linked {
+            topic: topic.clone(),
+            progress: Progress::from_record(record),
+        };
+        let new = PartitionRegistration {
+            linked: Some(Arc::new(linked)),
+            ..PartitionRegistration::clone(old)
+        };
+        self.insert_partition(topic_id, index, new);
+        Ok(())
+    }
+
+    pub(crate) fn set_link_item(&mut self, record: &OttlaLinkItemRecord) -> Result<(), ImageError> {
+        let link = record.link_id;
+        let kind = ItemKind::try_from(record.kind).map_err(|why| invalid(link, why))?;
+        let key = (kind, record.key.detached());
+        if record.state == 0 {
+            self.links.items.remove(&key);
+            return Ok(());
+        }
+        let state = ItemState::try_from(record.state).map_err(|why| invalid(link, why))?;
+        self.links.items.insert(key, (link, state));
+        Ok(())
+    }
+
+    /// The value of [`SEALED_BY`] has changed for this topic.
+    pub(crate) fn follow_seals(&mut self, name: &Str) {
+        let is_sealed = self.seals(name).next().is_some();
+        if let Some(topic) = self.topic(name).cloned() {
+            self.change_partitions(&topic, |it| it.is_sealed = is_sealed);
+        }
+    }
+
+    fn change_partitions(
+        &mut self,
+        topic: &TopicImage,
+        change: impl Fn(&mut PartitionRegistration),
+    ) {
+        for (index, old) in topic.partitions.iter() {
+            let mut new = PartitionRegistration::clone(old);
+            change(&mut new);
+            self.insert_partition(topic.id, *index, new);
+        }
+    }
+}
+
+fn invalid(link: Uuid, why: String) -> ImageError {
+    let what = format!("link {link}");
+    ImageError::Invalid { what, why }
+}

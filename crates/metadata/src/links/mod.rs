@@ -1,0 +1,260 @@
+//! Links: what the cluster copies from other clusters, and how far it has taken that over.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `definition` | what an operator has asked of a link |
+//! | `topic` | the phases of a copied topic |
+//! | `progress` | what the leader of a copied partition must not forget |
+//! | `image` | how the records of links change an image |
+//! | `listing` | the links of a cluster, as a client reads them |
+//!
+//! No record has a secret. The nodes read those from files.
+
+/// Defines an enum that records and requests have as a number.
+macro_rules! coded {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $code:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(i8)]
+        pub enum $name { $($(#[$about])* $variant = $code,)* }
+
+        impl TryFrom<i8> for $name {
+            type Error = String;
+
+            fn try_from(code: i8) -> Result<$name, String> {
+                match code {
+                    $($code => Ok($name::$variant),)*
+                    _ => Err(format!("this version has no {} {code}", stringify!($name))),
+                }
+            }
+        }
+    };
+}
+
+mod definition;
+mod image;
+mod listing;
+mod progress;
+mod topic;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::{MetadataRecord, OttlaLinkItemRecord, OttlaLinkRecord, Str};
+use security::quota::{Entity, Kind};
+use types::{SharedMap, Uuid};
+
+pub use self::definition::{Definition, FOLLOWED_SETTINGS, Part, Selection};
+pub use self::listing::{ListedLink, ListedTopic, listing};
+pub use self::progress::{Linked, Progress, SourceEpoch};
+pub use self::topic::{Fence, LinkedTopic, Phase, Terms};
+
+/// The topic setting with which a link fences a source that is Ottla.
+pub const SEALED_BY: &str = "ottla.sealed.by";
+
+/// A failover skips so many offsets. A consumer that has read further at the source than the copy
+/// reaches would otherwise miss the first new records.
+pub const FAILOVER_GAP: i64 = 1_000_000_000;
+
+coded! {
+    /// What an operator does with a link.
+    Action {
+        Create = 0,
+        Alter = 1,
+        /// With `is_forced`, it deletes the topics that are still copies.
+        Delete = 2,
+        Promote = 3,
+        FailOver = 4,
+        /// Lets stopped partitions go on, and accepts what they have missed.
+        Resume = 5,
+        /// With `is_forced`, it does not ask the source.
+        MoveGroups = 6,
+    }
+}
+
+coded! {
+    /// What a link has brought, other than the topics that it copies.
+    ItemKind {
+        Group = 0,
+        /// The key is the id of the ACL.
+        Acl = 1,
+        /// See [`quota_key`].
+        Quota = 2,
+        /// The name of a topic that was switched. The link never copies it again.
+        Topic = 3,
+    }
+}
+
+coded! {
+    /// Only groups have the states between the first and the last.
+    ItemState {
+        /// It follows the source. A group takes no members and no commits of clients.
+        Held = 1,
+        /// The same, but an operator has asked for the move.
+        Wanted = 2,
+        /// The group has ended at the source, and takes only its last offsets.
+        Sealed = 3,
+        /// It belongs to this cluster.
+        Moved = 4,
+    }
+}
+
+coded! {
+    /// What a link wants of a group's coordinator.
+    GroupStep {
+        /// It fails if the coordinator knows the group.
+        CheckUnused = 0,
+        /// Commits the starts of the copies, where the group has no offset or an earlier one.
+        Begin = 1,
+        Follow = 2,
+        /// Commits the last offsets of a sealed group.
+        Finish = 3,
+        /// Deletes the group, because the source has done so.
+        Forget = 4,
+    }
+}
+
+impl GroupStep {
+    /// A late step of a replaced steward must not undo the last offsets, or the commits after them.
+    #[must_use]
+    pub fn is_allowed_in(self, state: ItemState) -> bool {
+        match self {
+            GroupStep::CheckUnused => true,
+            GroupStep::Finish => state == ItemState::Sealed,
+            _ => state < ItemState::Sealed,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Link {
+    pub id: Uuid,
+    pub name: Str,
+    pub source_cluster_id: Str,
+    pub definition: Definition,
+    /// The number of its last promotion or failover.
+    pub attempts: i64,
+    /// Such a link follows nothing any more. It only waits to fence its source.
+    pub has_failed_over: bool,
+}
+
+impl Link {
+    #[must_use]
+    pub fn to_record(&self) -> OttlaLinkRecord {
+        OttlaLinkRecord {
+            link_id: self.id,
+            name: self.name.clone(),
+            source_cluster_id: self.source_cluster_id.clone(),
+            settings: self.definition.to_settings(),
+            attempts: self.attempts,
+            has_failed_over: self.has_failed_over,
+            is_deleted: false,
+        }
+    }
+
+    /// # Errors
+    /// The definition is invalid.
+    pub fn from_record(record: &OttlaLinkRecord) -> Result<Link, String> {
+        Ok(Link {
+            id: record.link_id,
+            name: record.name.detached(),
+            source_cluster_id: record.source_cluster_id.detached(),
+            definition: Definition::default().with(&record.settings)?,
+            attempts: record.attempts,
+            has_failed_over: record.has_failed_over,
+        })
+    }
+
+    /// The record that sets the state of an item, or removes it.
+    #[must_use]
+    pub fn item(&self, kind: ItemKind, key: &str, state: Option<ItemState>) -> MetadataRecord {
+        item_record(self.id, kind, key, state)
+    }
+}
+
+fn item_record(link: Uuid, kind: ItemKind, key: &str, state: Option<ItemState>) -> MetadataRecord {
+    MetadataRecord::from(OttlaLinkItemRecord {
+        link_id: link,
+        kind: kind as i8,
+        key: key.into(),
+        state: state.map_or(0, |it| it as i8),
+    })
+}
+
+/// All links of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Links {
+    links: SharedMap<Uuid, Arc<Link>>,
+    /// A switched topic stays here after the deletion of its link.
+    topics: SharedMap<Uuid, Arc<LinkedTopic>>,
+    /// An item belongs to one link.
+    items: SharedMap<(ItemKind, Str), (Uuid, ItemState)>,
+}
+
+impl Links {
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.links.values()
+    }
+
+    #[must_use]
+    pub fn get(&self, id: Uuid) -> Option<&Arc<Link>> {
+        self.links.get(&id)
+    }
+
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&Arc<Link>> {
+        self.all().find(|it| it.name == name)
+    }
+
+    #[must_use]
+    pub fn topic(&self, id: Uuid) -> Option<&Arc<LinkedTopic>> {
+        self.topics.get(&id)
+    }
+
+    /// The link of an item, and its state.
+    #[must_use]
+    pub fn item(&self, kind: ItemKind, key: &Str) -> Option<(Uuid, ItemState)> {
+        self.items.get(&(kind, key.clone())).copied()
+    }
+
+    pub fn items_of(&self, link: Uuid, kind: ItemKind) -> impl Iterator<Item = (&Str, ItemState)> {
+        let all = self.items.iter();
+        all.filter(move |((own, _), (owner, _))| (*own, *owner) == (kind, link))
+            .map(|((_, key), (_, state))| (key, *state))
+    }
+
+    /// Whether clients must wait for this group.
+    #[must_use]
+    pub fn holds_group(&self, group: &Str) -> bool {
+        !self.items.is_empty()
+            && (self.item(ItemKind::Group, group)).is_some_and(|(_, it)| it != ItemState::Moved)
+    }
+
+    /// The topics that links are going to create, if their sources have them.
+    #[must_use]
+    pub fn reserved_names(&self) -> Vec<Selection> {
+        let following = self.all().filter(|it| !it.has_failed_over);
+        following.map(|it| it.definition.topics()).collect()
+    }
+}
+
+/// The name of a quota as an item.
+#[must_use]
+pub fn quota_key(entity: &Entity, kind: Kind) -> Str {
+    let parts = entity.parts().map(|(part, name)| match name {
+        Some(name) => format!("{part}={}:{name} ", name.len()),
+        None => format!("{part} "),
+    });
+    Str::from(parts.collect::<String>() + kind.key())
+}
+
+/// A record as the requests about links carry it.
+///
+/// # Panics
+/// If it has a field that version 0 of its type lacks.
+#[must_use]
+pub fn encode(record: &MetadataRecord) -> Bytes {
+    record
+        .encode(0)
+        .expect("the records of links have one version")
+}
