@@ -131,8 +131,8 @@ const ADVICE: &[Advice] = advice! {
         "The request reached a node that is not the controller.",
         "Try again.";
     POLICY_VIOLATION:
-        "The request exceeds a limit of this cluster. The message names it.",
-        "Ask for less, or raise the limit. `ottla config get --broker ID` shows the limits.";
+        "The request exceeds a limit of this cluster, or a link forbids it. The message says which.",
+        "Do what the message says. `ottla config get --broker ID` shows the limits, and `ottla link list` the links.";
     OUT_OF_ORDER_SEQUENCE_NUMBER:
         "A batch of an idempotent producer is missing before this one.",
         "Restart the producer. If it works correctly, look for lost records on the broker.";

@@ -10,7 +10,7 @@
 //! | `connect` | connections, profiles and deadlines |
 //! | `settings_file`, `text_file` | files that people write |
 //! | `formats`, `input`, `internal_topics` | records as text |
-//! | `acl`, `cluster`, `config`, `group`, `quota`, `topic`, `txn`, `user` | operations that several crates use |
+//! | `acl`, `cluster`, `config`, `group`, `link`, `quota`, `topic`, `txn`, `user` | operations that several crates use |
 //! | `schemas` | the schema registry of a command, and records that have a schema |
 //! | `ids`, `process` | random ids; the limit on open files |
 
@@ -41,6 +41,8 @@ pub mod group;
 pub mod ids;
 pub mod input;
 pub mod internal_topics;
+#[doc(hidden)]
+pub mod link;
 pub mod output;
 pub mod process;
 pub mod progress;

@@ -23,6 +23,7 @@ pub mod consume;
 pub mod doctor;
 pub mod explain;
 pub mod group;
+pub mod link;
 pub mod log;
 pub mod objects;
 pub mod produce;

@@ -263,6 +263,7 @@ impl Worker {
             "version": env!("CARGO_PKG_VERSION"),
             "has_schemas": self.node.host.schemas.is_some(),
             "has_connectors": self.node.config.connect.is_some(),
+            "has_links": self.node.monitor.image().links().all().next().is_some(),
             "read_only": self.node.config.is_read_only,
             "closed": self.anonymous.as_ref().err(),
             "needs_login": session.is_none(),

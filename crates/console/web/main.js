@@ -9,6 +9,7 @@ import { Access } from "./screens/access.js";
 import { Connector, Connectors } from "./screens/connectors.js";
 import { Group } from "./screens/group.js";
 import { Groups } from "./screens/groups.js";
+import { Links } from "./screens/links.js";
 import { Login } from "./screens/login.js";
 import { Node, Nodes } from "./screens/nodes.js";
 import { Overview } from "./screens/overview.js";
@@ -27,6 +28,7 @@ const SECTIONS = [
   { id: "schemas", title: "Schemas", screen: Subjects, item: Subject, needs: "has_schemas" },
   { id: "groups", title: "Groups", screen: Groups, item: Group },
   { id: "connectors", title: "Connectors", screen: Connectors, item: Connector, needs: "has_connectors" },
+  { id: "links", title: "Links", screen: Links, needs: "has_links" },
   { id: "transactions", title: "Transactions", screen: Transactions },
   { id: "access", title: "Access", screen: Access },
   { id: "timeline", title: "Timeline", screen: Timeline },

@@ -22,6 +22,7 @@
 
 pub mod format;
 pub mod http_port;
+mod links;
 pub mod logging;
 mod metrics;
 pub mod schemas;

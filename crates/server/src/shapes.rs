@@ -2,7 +2,7 @@
 
 use admin::output::Shape;
 use cli::{
-    check, cluster, config, consume, doctor, explain, group, log, objects, produce, profile,
+    check, cluster, config, consume, doctor, explain, group, link, log, objects, produce, profile,
     schema, top, topic, txn, user, version,
 };
 use kafka_scripts::compat;
@@ -81,6 +81,12 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["config", "set" | "unset"] => Vec::<config::Changed>::shape(),
         ["config", "explain"] => Vec::<config::explain::KeyExplained>::shape(),
         ["config", "lint"] => config::Linted::shape(),
+        ["link", "create"] => link::Plan::shape(),
+        ["link", "list" | "alter" | "forward"] => Vec::<admin::link::LinkStatus>::shape(),
+        ["link", "status"] => admin::link::LinkStatus::shape(),
+        ["link", "promote" | "failover" | "resume"] => Vec::<admin::link::LinkedTopic>::shape(),
+        ["link", "move-group"] => Vec::<admin::link::LinkedGroup>::shape(),
+        ["link", "delete"] => link::Deleted::shape(),
         ["backup", "create"] => backup::Created::shape(),
         ["backup", "list" | "prune"] => Vec::<backup::Listed>::shape(),
         ["backup", "verify"] => Vec::<backup::Verified>::shape(),

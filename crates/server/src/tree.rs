@@ -13,8 +13,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use cli::simulator;
 use cli::{
-    acl, check, cluster, config, consume, doctor, explain, group, log, objects, produce, profile,
-    quota, schema, shell, top, topic, txn, user, version,
+    acl, check, cluster, config, consume, doctor, explain, group, link, log, objects, produce,
+    profile, quota, schema, shell, top, topic, txn, user, version,
 };
 use kafka_scripts::compat;
 use node::logging::{self, LogFormat};
@@ -93,6 +93,7 @@ enum Command {
     Quota(quota::QuotaArgs),
     Config(config::Config),
     Profile(profile::ProfileArgs),
+    Link(link::LinkArgs),
     Backup(backup::BackupArgs),
     Objects(objects::ObjectsArgs),
     Doctor(doctor::DoctorArgs),
@@ -269,6 +270,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Quota(args) => quota::run(args, output),
         Command::Config(args) => config::run(args, output),
         Command::Profile(args) => profile::run(args, output),
+        Command::Link(args) => link::run(args, output),
         Command::Backup(args) => backup::run(args, output),
         Command::Objects(args) => objects::run(args, output),
         Command::Doctor(args) => doctor::run(args, output),

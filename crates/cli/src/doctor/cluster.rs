@@ -16,7 +16,9 @@ use client::admin::Resource;
 use client::{Admin, Error};
 use env_tokio::TokioEnv;
 
-use super::{Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, schemas};
+use super::{
+    Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, links, schemas,
+};
 use crate::cluster::health;
 
 /// Settings that are meant to differ between nodes, by the start of their keys.
@@ -34,6 +36,7 @@ const OF_ONE_NODE: &[&str] = &[
     "ottla.disk.journal.dir",
     "ottla.drained",
     "ottla.http.",
+    "ottla.links.dir",
     "ottla.schemas.listener",
     "ottla.security.open.",
     "process.roles",
@@ -43,7 +46,7 @@ const OF_ONE_NODE: &[&str] = &[
 
 /// Look for trouble that has not yet caused a failure.
 ///
-/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, the bucket, settings that differ
+/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, the bucket, links, settings that differ
 /// between brokers, the spread of leaders, hanging transactions, and the topics of the schema registry and of Connect.
 /// The exit code is 1 if a check fails.
 #[derive(Debug, Args)]
@@ -105,6 +108,7 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
             ("space", space(admin, &mut checks).await),
             ("journal", journals::check(admin, &mut checks).await),
             ("bucket", bucket::check(admin, &mut checks).await),
+            ("links", links::check(admin, &mut checks).await),
             ("settings", settings(admin, &mut checks).await),
             ("leaders", leaders(admin, &mut checks).await),
             ("transactions", transactions(admin, &mut checks).await),

@@ -8,6 +8,7 @@ mod connectors;
 mod copies;
 mod host;
 mod journals;
+mod links;
 mod schemas;
 
 use admin::exit::{Exit, Failure};

@@ -96,6 +96,18 @@ pub(super) const EVENTS: &[Event] = events! {
         "Look for the reason in the logs of these followers: a firewall, advertised.listeners, or a certificate. When they reach it again, the broker gets its partitions back after 30 minutes, or at the first rebalance after its restart. `ottla cluster partitions elect` does that at once.";
     "leftover_log" "A directory of a log is no longer used, and was not deleted."
         "Look at it with `ottla log dump`, and delete it when `ottla cluster health` is ok.";
+    "link_group_moved" "A group has ended at the source of a link, and runs in this cluster with its last offsets."
+        "Nothing.";
+    "link_partition_stopped" "A link has stopped copying a partition, because the copy would differ from its source."
+        "Do what the message says. `ottla link status NAME` repeats it.";
+    "link_promotion_failed" "A promotion has ended without a switch. The source is not fenced, and the topics stay copies."
+        "Remove the cause in the message, and run `ottla link promote` again.";
+    "link_records_left" "The source of a link has records that came after a promotion, or that a failover has lost."
+        "Stop their producer. If you need them, read them at the source with `ottla consume`.";
+    "link_skipped" "The source of a link has deleted records before they were copied, and the copy goes on without them."
+        "Nothing while a new copy catches up. Otherwise raise the retention at the source.";
+    "link_warning" "A link cannot follow the topics, groups, ACLs or quotas of its source, or its client file has a key without effect."
+        "Do what the message says. `ottla link status NAME` shows whether this is still so.";
     "log_damaged" "At its start the node found damaged or missing records in a log."
         "Check the disk. With other replicas in sync, the node copies the records. Else see `ottla log repair --help`.";
     "log_dir_failed" "A data directory has failed, and its replicas are offline."

@@ -155,3 +155,7 @@ pub(super) async fn names(Call { admin, .. }: Call<'_>) -> Answer {
         "groups": Value::from_iter(groups.into_iter().map(|it| it.group)),
     }))
 }
+
+pub(super) async fn links(call: Call<'_>) -> Answer {
+    Ok(json!(admin::link::statuses(call.admin).await?))
+}

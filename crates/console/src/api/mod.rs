@@ -59,6 +59,7 @@ pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
         "subjects" => schemas::list(call).await,
         "subject" => schemas::show(call).await,
         "connectors" => connectors::list(call).await,
+        "links" => cluster::links(call).await,
         "groups" => groups::list(call).await,
         "group" => groups::show(call).await,
         "group/plan" => groups::plan(call).await,

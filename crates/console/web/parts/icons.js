@@ -11,6 +11,7 @@ const PATHS = {
   groups: `${ring(9, 8, 3.5)}M2.5 20a6.5 6 0 0 1 13 0M16 4.7a3.5 3.5 0 0 1 0 6.6M18.5 14.8a6 6 0 0 1 3 5.2`,
   schemas: "M9 4H6v6l-3 2 3 2v6h3M15 4h3v6l3 2-3 2v6h-3",
   connectors: "M9 3v5M15 3v5M6 8h12v4a6 6 0 0 1-12 0zM12 18v3",
+  links: "M3 6h6v12H3zM15 6h6v12h-6zM9 12h6M12.5 9.5 15 12l-2.5 2.5",
   transactions: "M4 8h16M16 4l4 4-4 4M20 16H4M8 12l-4 4 4 4",
   access: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",
   timeline: `${ring(12, 12, 9)}M12 7v5l3 2`,

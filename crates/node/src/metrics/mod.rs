@@ -8,6 +8,7 @@ mod bucket;
 mod clients;
 mod groups;
 mod http_port;
+mod links;
 mod node;
 mod otlp;
 mod partitions;
@@ -89,6 +90,7 @@ impl Metrics {
         if let Some(status) = &sample.bucket {
             bucket::write(&mut text, status);
         }
+        links::write(&mut text, sample);
         if let Some(quorum) = &sample.quorum {
             quorum::write_replica(&mut text, quorum, &before.quorum, span);
             quorum::write_controller(&mut text, quorum, &sample.image);

@@ -27,6 +27,7 @@ use self::configure::{Checked, Reloader};
 use self::flight::Flight;
 use super::format::credentials;
 use crate::http_port::Http;
+use crate::links::ClientFiles;
 use crate::logging;
 use crate::schemas::{STOP_GRACE, Schemas};
 use crate::serve::args::Serve;
@@ -125,6 +126,7 @@ pub fn run(
     }
     let exporter = traces.map(|it| Exporter::start(it, config.node_id));
     let exporter = exporter.transpose()?;
+    let link_files = Arc::new(ClientFiles::new(&settings, args.sources.file()));
     let listeners = config.listeners.clone();
     let data = config.log_dir.clone();
     let flight = Flight::new(runtime.env(), &config);
@@ -147,6 +149,7 @@ pub fn run(
             has_file: true,
             log_levels: logging::levels(),
             schemas: schemas.clone().map(|it| it as _),
+            links: Some(Arc::new(link::Runner::new(runtime.env(), link_files))),
             reload_store: Some(|path| pki::reload_store(path).map_err(|it| format!("{it:#}"))),
         };
         let mut watched = None;

@@ -52,6 +52,10 @@ impl Sources {
         self.config.is_some()
     }
 
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.config.as_deref()
+    }
+
     /// The same options with this file, if there is one.
     pub fn with_file(&self, path: Option<&PathBuf>) -> Sources {
         Sources {

@@ -25,6 +25,9 @@ const USERS: &[(&str, &[&str])] = &[
             "loopback",
             "node",
             "sim",
+            "links-sim",
+            // It plugs into one.
+            "link",
             // These use its settings, findings and samples.
             "cli",
             "console",
@@ -46,6 +49,7 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("crates/broker/src/cluster", "Context", TAKE_A_PART),
     ("crates/broker/src/coordinators", "Context", TAKE_A_PART),
     ("crates/broker/src/guard", "Context", TAKE_A_PART),
+    ("crates/broker/src/links", "Context", TAKE_A_PART),
     ("crates/broker/src/share", "Context", TAKE_A_PART),
 ];
 

@@ -1,0 +1,328 @@
+//! `ottla link create`, `alter`, `forward` and `delete`
+
+use std::time::Duration;
+
+use admin::arguments::key_value;
+use admin::confirm::Consent;
+use admin::exit::{Exit, Failure};
+use admin::link::Survey;
+use admin::output::{self, counted, rows, some, table, tell};
+use anyhow::Result;
+use clap::Args;
+use metadata::links::{Action, Definition, ItemState};
+use protocol::{OttlaAlterLinkRequest, Str};
+
+use super::{Session, request};
+
+/// How long a command waits for the brokers to show its change.
+const SHOWN_WITHIN: Duration = Duration::from_secs(10);
+
+/// Start to copy topics, with their groups, settings, ACLs and quotas.
+///
+/// For a source with TLS or SASL, each node needs the client file NAME.properties in ottla.links.dir, with
+/// bootstrap.servers and the security settings. Topics that match later are copied, too.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla link create old --source kafka-1:9092 --topics '.*' --dry-run
+  ottla link create old --topics 'orders|payments' --throttle 50
+  ottla link create standby --topics '.*' --topic-config remote.storage.enable=true")]
+#[command(mut_arg("topics", |it| it.required(true)))]
+pub(super) struct Create {
+    /// A name for the link.
+    name: String,
+    #[command(flatten)]
+    settings: Settings,
+    /// Only show what would be copied, and what would not come along.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Change what a link copies, or how. Topics that it copies already stay.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla link alter old --topics 'orders|payments|invoices'
+  ottla link alter old --unset throttle")]
+pub(super) struct Alter {
+    /// The link.
+    name: String,
+    #[command(flatten)]
+    settings: Settings,
+    /// Remove a setting, as `ottla link status` names it.
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+struct Settings {
+    /// Brokers of a source without TLS and SASL.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    source: Option<String>,
+    /// Copy the topics whose whole names match.
+    #[arg(long, value_name = "REGEX")]
+    topics: Option<String>,
+    /// Leave these topics out.
+    #[arg(long, value_name = "REGEX")]
+    exclude: Option<String>,
+    /// Copy the offsets of these groups [default: all that read the topics].
+    #[arg(long, value_name = "REGEX")]
+    groups: Option<String>,
+    /// Do not copy these.
+    #[arg(long, value_delimiter = ',', value_parser = ["groups", "acls", "quotas"], value_name = "PART,...")]
+    skip: Vec<String>,
+    /// Each node copies at most so many MB per second. Choose more than producers write.
+    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u32).range(1..))]
+    throttle: Option<u32>,
+    /// Replicas of new copies [default: that of this cluster].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// A setting for all copies, which takes precedence over that of the source.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    topic_config: Vec<(String, String)>,
+}
+
+/// Let producers and groups move here one by one, before the promotion.
+///
+/// This cluster sends the records of producers on to the source, except those of transactions. A group moves here
+/// when a member waits here, and the source has none.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla link forward old
+  ottla link forward old --off")]
+pub(super) struct Forward {
+    /// The link.
+    name: String,
+    /// Refuse producers again. Groups that have moved stay here.
+    #[arg(long)]
+    off: bool,
+}
+
+/// Delete a link. The topics that it has taken over stay, and so do its fences at the source.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla link delete old
+  ottla link delete rehearsal --with-copies --yes")]
+pub(super) struct Delete {
+    /// The link.
+    name: String,
+    /// Also delete the topics that it still copies.
+    #[arg(long)]
+    with_copies: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+rows! {
+    /// What a new link copies.
+    struct Plan {
+        /// Name of the link.
+        name: String,
+        /// The topics that match.
+        topics: Vec<PlannedTopic>,
+        /// What does not come along, and what needs attention.
+        notes: Vec<String>,
+        /// Whether this is only a plan.
+        dry_run: bool,
+    }
+
+    /// A topic at the source.
+    struct PlannedTopic {
+        /// Its name.
+        topic: String => "TOPIC",
+        /// How many partitions it has.
+        partitions: i32 => "PARTITIONS",
+    }
+
+    /// A deleted link.
+    struct Deleted {
+        /// Its name.
+        name: String,
+        /// The copies that were deleted with it.
+        copies: Vec<String>,
+        /// The groups that it has released with the offsets that they had here.
+        groups: Vec<String>,
+        /// Whether this is only a plan.
+        dry_run: bool,
+    }
+}
+
+impl Settings {
+    fn changes(&self) -> Vec<Str> {
+        let own = [
+            ("source", self.source.clone()),
+            ("topics", self.topics.clone()),
+            ("exclude", self.exclude.clone()),
+            ("groups", self.groups.clone()),
+            (
+                "skip",
+                Some(self.skip.join(",")).filter(|it| !it.is_empty()),
+            ),
+            (
+                "throttle",
+                self.throttle
+                    .map(|it| (u64::from(it) * 1_000_000).to_string()),
+            ),
+            (
+                "replication.factor",
+                self.replication_factor.map(|it| it.to_string()),
+            ),
+        ];
+        let own = own
+            .into_iter()
+            .filter_map(|(key, value)| Some(format!("{key}={}", value?)));
+        let of_topics = self
+            .topic_config
+            .iter()
+            .map(|(key, value)| format!("topic.{key}={value}"));
+        own.chain(of_topics).map(Str::from).collect()
+    }
+}
+
+pub(super) async fn create(session: &mut Session<'_>, args: &Create) -> Result<Exit> {
+    let order = OttlaAlterLinkRequest {
+        settings: args.settings.changes(),
+        validate_only: args.dry_run,
+        ..request(Action::Create, &args.name, &[])
+    };
+    Definition::default()
+        .with(&order.settings)
+        .map_err(Failure::usage)?;
+    let response = session.order(&order).await?;
+    let planned = response.topics.iter().map(|it| PlannedTopic {
+        topic: it.name.to_string(),
+        partitions: it.partitions,
+    });
+    let plan = Plan {
+        name: args.name.clone(),
+        topics: planned.collect(),
+        notes: response.notes.iter().map(|it| it.to_string()).collect(),
+        dry_run: args.dry_run,
+    };
+    let notes = plan.notes.iter().map(|it| format!("note: {it}\n"));
+    let text = table(session.output, &plan.topics) + &notes.collect::<String>();
+    output::value(session.output, &plan, &text)?;
+    if args.dry_run {
+        tell!("dry run: nothing was changed");
+        return Ok(Exit::Ok);
+    }
+    let has_all = |survey: &Survey| {
+        (survey.link(&args.name)).is_ok_and(|link| {
+            response
+                .topics
+                .iter()
+                .all(|it| link.topics.contains_key(&it.name))
+        })
+    };
+    let (survey, has_all) = session.wait(SHOWN_WITHIN, has_all).await?;
+    if has_all {
+        tell!(
+            "the link copies {}; `ottla link status {}` shows how far it is",
+            counted(plan.topics.len(), "topic"),
+            args.name
+        );
+        return Ok(Exit::Ok);
+    }
+    let warnings = survey.status(survey.link(&args.name)?).warnings;
+    if warnings.is_empty() {
+        tell!(
+            "the link is still creating topics; `ottla link status {}` shows how far it is",
+            args.name
+        );
+        return Ok(Exit::Ok);
+    }
+    let why = format!(
+        "the link exists, but lacks some of its topics: {}",
+        some(&warnings)
+    );
+    Err(Failure::new(Exit::Partial, why)
+        .next("remove the cause; the link keeps trying")
+        .into())
+}
+
+pub(super) async fn alter(session: &mut Session<'_>, args: &Alter) -> Result<Exit> {
+    let mut changes = args.settings.changes();
+    if let Some(key) = args.unset.iter().find(|it| it.contains('=')) {
+        return Err(
+            Failure::usage(format!("--unset takes a key without a value, not {key}")).into(),
+        );
+    }
+    changes.extend(args.unset.iter().map(Str::from));
+    if changes.is_empty() {
+        return Err(Failure::usage("nothing to change")
+            .next("`ottla link alter --help` lists the settings")
+            .into());
+    }
+    change(session, &args.name, changes).await
+}
+
+pub(super) async fn forward(session: &mut Session<'_>, args: &Forward) -> Result<Exit> {
+    let setting = if args.off { "forward" } else { "forward=true" };
+    change(session, &args.name, vec![setting.into()]).await
+}
+
+async fn change(session: &mut Session<'_>, name: &str, settings: Vec<Str>) -> Result<Exit> {
+    let order = OttlaAlterLinkRequest {
+        settings,
+        ..request(Action::Alter, name, &[])
+    };
+    session.order(&order).await?;
+    let is_changed = |survey: &Survey| {
+        let definition = survey.link(name).map(|it| it.link.definition.clone());
+        definition.is_ok_and(|it| it.clone().with(&order.settings) == Ok(it))
+    };
+    let (survey, _) = session.wait(SHOWN_WITHIN, is_changed).await?;
+    output::list(session.output, &[survey.status(survey.link(name)?)])?;
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<Exit> {
+    let mut order = OttlaAlterLinkRequest {
+        is_forced: args.with_copies,
+        validate_only: true,
+        ..request(Action::Delete, &args.name, &[])
+    };
+    session.order(&order).await?;
+    let survey = session.survey().await?;
+    let link = survey.link(&args.name)?;
+    let copies = link
+        .topics
+        .iter()
+        .filter(|(_, it)| !it.linked.phase.is_switched());
+    let held = link
+        .groups
+        .iter()
+        .filter(|(_, it)| **it != ItemState::Moved);
+    let deleted = Deleted {
+        name: args.name.clone(),
+        copies: copies.map(|(name, _)| name.to_string()).collect(),
+        groups: held.map(|(name, _)| name.to_string()).collect(),
+        dry_run: args.consent.dry_run,
+    };
+    let mut plan = format!("link: {}\n", args.name);
+    if !deleted.copies.is_empty() {
+        plan += &format!("deleted with it: {}\n", some(&deleted.copies));
+    }
+    if !deleted.groups.is_empty() {
+        plan += &format!(
+            "not moved, so their offsets here can be old: {}\n",
+            some(&deleted.groups)
+        );
+    }
+    if args
+        .consent
+        .to(&format!("This deletes the {plan}"), session.deadline)
+        .await?
+    {
+        order.validate_only = false;
+        session.order(&order).await?;
+        session
+            .wait(SHOWN_WITHIN, |it| it.link(&args.name).is_err())
+            .await?;
+        plan.insert_str(0, "deleted the ");
+    }
+    output::value(session.output, &deleted, &plan)?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,121 @@
+//! `ottla link list` and `status`
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use admin::exit::Exit;
+use admin::link::{CURRENT_MS, LinkStatus, Survey};
+use admin::output::{self, Cell as _, Output, printable, table};
+use admin::progress::StatusLine;
+use anyhow::Result;
+use clap::Args;
+
+use super::Session;
+
+/// List the links.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla link list")]
+pub(super) struct List {}
+
+/// Show how far a link is, and what remains to be moved.
+///
+/// The exit code is 1 if a partition is not copied, or the source has taken records after a promotion.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla link status old
+  ottla link status old --wait
+  ottla link status old --output json")]
+pub(super) struct Status {
+    /// The link.
+    name: String,
+    /// First wait until all copies and offsets have caught up, or a partition has stopped.
+    #[arg(long)]
+    wait: bool,
+}
+
+pub(super) async fn list(session: &mut Session<'_>) -> Result<Exit> {
+    let survey = session.survey().await?;
+    output::list(session.output, &survey.statuses())?;
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<Exit> {
+    let mut line = StatusLine::new();
+    let is_over = |survey: &Survey| {
+        survey.link(&args.name).ok().is_none_or(|link| {
+            let status = survey.status(link);
+            let trouble = status.problems.iter().chain(&status.warnings).next();
+            line.show(|| {
+                printable(trouble.unwrap_or(&format!("{} offsets to copy", status.lag.cell())))
+            });
+            has_settled(&status)
+        })
+    };
+    let survey = match args.wait {
+        true => session.wait(Duration::MAX, is_over).await?.0,
+        false => session.survey().await?,
+    };
+    drop(line);
+    let status = survey.status(survey.link(&args.name)?);
+    output::value(session.output, &status, &text(session.output, &status))?;
+    Ok(if status.problems.is_empty() {
+        Exit::Ok
+    } else {
+        Exit::Failed
+    })
+}
+
+fn has_settled(status: &LinkStatus) -> bool {
+    let mut partitions = status.topics.iter().flat_map(|it| &it.partitions);
+    let has_offsets =
+        status.held_groups == 0 || status.offsets_age_ms.is_some_and(|it| it <= 6 * CURRENT_MS);
+    partitions.any(|it| it.is_stopped)
+        || has_offsets
+            && status
+                .topics
+                .iter()
+                .all(|it| it.is_switched() || it.is_current())
+}
+
+fn text(output: Output, status: &LinkStatus) -> String {
+    let mut text = format!(
+        "link {}: {}, from the cluster {}\n",
+        status.name, status.state, status.source_cluster
+    );
+    for (key, value) in &status.settings {
+        let _ = writeln!(text, "  {key}={}", printable(value));
+    }
+    let _ = write!(text, "\n{}", table(output, &status.topics));
+    if !status.groups.is_empty() {
+        let _ = write!(text, "\n{}", table(output, &status.groups));
+    }
+    if let Some(ms) = status.offsets_age_ms {
+        let _ = writeln!(text, "the offsets of held groups are {ms} ms old");
+    }
+    let mut failures = Vec::from_iter(status.topics.iter().filter_map(|it| it.failure.clone()));
+    failures.dedup();
+    let skipped = status.topics.iter().filter_map(|topic| {
+        let count: i64 = topic.partitions.iter().map(|it| it.skipped).sum();
+        (count > 0).then(|| {
+            format!(
+                "{} lacks {count} offsets that the source had deleted",
+                topic.topic
+            )
+        })
+    });
+    let lines = [
+        ("problem", &status.problems),
+        ("warning", &status.warnings),
+        ("the last promotion failed", &failures),
+        ("note", &skipped.collect()),
+    ];
+    for (kind, lines) in lines {
+        lines
+            .iter()
+            .for_each(|it| _ = write!(text, "\n{kind}: {}", printable(it)));
+    }
+    text
+}

@@ -1,0 +1,163 @@
+//! What a new link would copy, and what would not come along.
+
+use std::collections::BTreeSet;
+
+use broker::links::Preview;
+use client::Topics;
+use flow::wait::within;
+use metadata::Image;
+use metadata::links::{Definition, Part};
+use protocol::Str;
+use protocol::ottla_alter_link_response::PlannedTopic;
+use types::ProducerId;
+
+use crate::copy::TOMBSTONE_MS_MIN;
+use crate::fence;
+use crate::site::{Site, some};
+use crate::source::{self, Client};
+use crate::steward::topics::{self, Original};
+use crate::steward::{groups, rights};
+
+/// How long the notes about users, groups and ACLs may take.
+const NOTES_MS: i64 = 3_000;
+
+pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Result<Preview, String> {
+    let (image, mut client) = (
+        site.host.image(),
+        source::dial(&site, &name, &definition).await?,
+    );
+    let source_cluster_id = source::identify(&mut client, Topics::All).await?;
+    if source_cluster_id == image.cluster_id().to_string() {
+        return Err("the source has the id of this cluster; check its address, or format this cluster with an id of its own".to_owned());
+    }
+    let (selection, mut notes) = (definition.topics(), Vec::new());
+    let mut originals = topics::read(
+        &mut client,
+        &image,
+        &definition,
+        |it| selection.has(it),
+        &mut notes,
+    )
+    .await?;
+    if originals.is_empty() && notes.is_empty() {
+        notes.push("the source shows the link's user no topic that matches; the expression must match whole names".to_owned());
+    }
+    let mut taken = Vec::new();
+    for topic in originals
+        .iter()
+        .filter_map(|it| image.topic(&it.topic.name))
+    {
+        let is_free = match image.links().topic(topic.id) {
+            Some(linked) => image
+                .links()
+                .named(&name)
+                .is_some_and(|it| it.id == linked.link),
+            None => topics::is_unused(&site, topic).await,
+        };
+        taken.extend((!is_free).then_some(&topic.name));
+    }
+    originals.retain(|it| !taken.contains(&&it.topic.name));
+    if !taken.is_empty() {
+        notes.push(topics::name_is_taken(taken));
+    }
+    about_topics(&originals, &image, &mut notes);
+    let asked = about_the_rest(&mut client, &site, &definition, &mut notes);
+    if within(&site.env, NOTES_MS, asked).await.is_none() {
+        notes.push("the source is slow, so these notes are not complete".to_owned());
+    }
+    let planned = originals.into_iter().map(|it| PlannedTopic {
+        partitions: it.topic.partitions.len() as i32,
+        name: it.topic.name,
+    });
+    Ok(Preview {
+        source_cluster_id,
+        topics: planned.collect(),
+        notes: notes.into_iter().map(Str::from).collect(),
+    })
+}
+
+fn about_topics(originals: &[Original], image: &Image, notes: &mut Vec<String>) {
+    let ignored = BTreeSet::from_iter(originals.iter().flat_map(|it| &it.ignored));
+    if !ignored.is_empty() {
+        notes.push(format!(
+            "these settings of topics stay behind: {}; --topic-config sets one for all copies",
+            some(ignored)
+        ));
+    }
+    let is_hasty = |it: &&Original| {
+        let kept_ms = it
+            .settings
+            .get("delete.retention.ms")
+            .and_then(|it| it.parse::<i64>().ok());
+        let compacts = it
+            .settings
+            .get("cleanup.policy")
+            .is_some_and(|it| it.contains("compact"));
+        compacts && kept_ms.is_some_and(|it| it < TOMBSTONE_MS_MIN)
+    };
+    let hasty = Vec::from_iter(originals.iter().filter(is_hasty).map(|it| &it.topic.name));
+    if !hasty.is_empty() {
+        notes.push(format!(
+            "delete.retention.ms of {} is below {} minutes, so a copy that lags can miss deletions unnoticed; raise it at the source",
+            some(hasty),
+            TOMBSTONE_MS_MIN / 60_000
+        ));
+    }
+    if (1..ProducerId::UNIQUE_FROM.0).contains(&image.next_producer_id()) {
+        notes.push(format!(
+            "producers of this cluster have ids below {}, which the source uses, too; restart them before they write to a linked topic",
+            image.next_producer_id()
+        ));
+    }
+}
+
+async fn about_the_rest(
+    client: &mut Client,
+    site: &Site,
+    definition: &Definition,
+    notes: &mut Vec<String>,
+) {
+    notes.push(
+        "transactional ids, delegation tokens and the settings of brokers and groups stay behind"
+            .to_owned(),
+    );
+    match client.list_users().await {
+        Ok(users) if users.is_empty() => {}
+        Ok(users) => notes.push(format!(
+            "passwords stay behind; create these users again: {}",
+            some(users.keys())
+        )),
+        Err(_) => notes.push("passwords stay behind; create the users again".to_owned()),
+    }
+    let (lists, failure) = groups::list(client).await;
+    notes.extend(failure.filter(|_| definition.copies(Part::Groups)));
+    let shares = lists
+        .iter()
+        .flat_map(|(_, it)| it)
+        .filter(|it| it.group_type == "share");
+    let shares = Vec::from_iter(shares.map(|it| &it.group_id));
+    if !shares.is_empty() {
+        notes.push(format!(
+            "share groups stay behind: {}; let them finish at the source",
+            some(shares)
+        ));
+    }
+    match fence::list_acls(client).await {
+        Ok(None) if fence::can_seal(client).await == Ok(false) => {
+            notes.push("the source has no authorizer, so it cannot be fenced, and a promotion needs --unfenced".to_owned());
+        }
+        Ok(Some(acls)) if definition.copies(Part::Acls) && !acls.is_empty() => {
+            let others = Vec::from_iter(acls.iter().filter(|it| !rights::is_of_clients(it)));
+            if !site.host.has_authorizer() {
+                notes.push(rights::NO_AUTHORIZER.to_owned());
+            } else if !others.is_empty() {
+                notes.push(format!(
+                    "ACLs on the cluster, on users and on tokens stay behind: {}",
+                    some(others)
+                ));
+            }
+        }
+        Ok(_) => {}
+        Err(why) => notes.push(why),
+    }
+}

@@ -1,0 +1,136 @@
+//! The source of a link, as a cluster that has proved to be the right one.
+//!
+//! An address can come to mean another cluster. After a failover, it often means this one.
+
+use std::time::Duration;
+
+use client::any_env::AnyEnv;
+use client::{Admin, Error, Node, Topics};
+use env::{Env, Spawner};
+use metadata::links::{Definition, Link};
+use protocol::{FetchRequest, Str};
+use types::Mono;
+
+use crate::site::Site;
+
+pub(crate) type Client = Admin<AnyEnv>;
+pub(crate) type Connection = client::Connection<AnyEnv>;
+
+/// The first version of Fetch that names topics by id (Kafka 3.1). A name could mean a new topic.
+pub(crate) const FETCH_VERSION_MIN: i16 = 13;
+/// The limit of each operation. Its caller tries again.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// After this time, the client file is read again, and another broker is asked.
+const RENEWAL_MS: i64 = 60_000;
+
+#[derive(Default)]
+pub(crate) struct Source {
+    client: Option<(Client, Mono)>,
+    /// The brokers of the last response. Those of the address can all be down.
+    nodes: Vec<Node>,
+}
+
+impl Source {
+    /// A client with new metadata of `topics`.
+    pub async fn open(
+        &mut self,
+        site: &Site,
+        link: &Link,
+        topics: Topics<'_>,
+    ) -> Result<&mut Client, String> {
+        let fresh = self
+            .client
+            .take()
+            .filter(|(_, at)| site.ms_since(*at) < RENEWAL_MS);
+        let (mut client, made_at) = match fresh {
+            Some(known) => known,
+            None => {
+                let mut client = dial(site, &link.name, &link.definition).await?;
+                for node in &self.nodes {
+                    (client.cluster().metadata_mut())
+                        .set_node(node.id, &node.host, node.port, None);
+                }
+                (client, site.now())
+            }
+        };
+        let found = identify(&mut client, topics).await?;
+        if found != link.source_cluster_id {
+            return Err(format!(
+                "the address of the source belongs to the cluster {found}, but the link copies {}; correct the address",
+                link.source_cluster_id
+            ));
+        }
+        self.nodes = client.cluster().metadata().nodes().cloned().collect();
+        Ok(&mut self.client.insert((client, made_at)).0)
+    }
+
+    /// The next response is to come from another broker, because this one may be cut off from its cluster.
+    pub fn change_broker(&mut self) {
+        if let Some((client, _)) = &mut self.client {
+            client.cluster().change_broker();
+        }
+    }
+}
+
+/// A client that has not connected yet.
+pub(crate) async fn dial(
+    site: &Site,
+    name: &Str,
+    definition: &Definition,
+) -> Result<Client, String> {
+    let (sources, link, address) = (
+        site.sources.clone(),
+        name.clone(),
+        definition.source.clone(),
+    );
+    let read = move || sources.options(&link, address.as_deref());
+    let options = site.env.spawner().offload("link-source", read).await?;
+    let client_id = format!("ottla-link-{name}");
+    Ok(Admin::new(
+        &site.env,
+        options.timeout(TIMEOUT).client_id(client_id),
+    ))
+}
+
+/// Reads the metadata of `topics`, and returns the id of the cluster.
+pub(crate) async fn identify(client: &mut Client, topics: Topics<'_>) -> Result<Str, String> {
+    let cluster = client.cluster();
+    let deadline = cluster.deadline();
+    let connection = cluster.any(deadline).await.map_err(unreachable)?;
+    if connection
+        .version::<FetchRequest>(FETCH_VERSION_MIN, i16::MAX)
+        .is_err()
+    {
+        return Err(
+            "the source is older than Kafka 3.1, or this is the address of a controller".to_owned(),
+        );
+    }
+    cluster
+        .refresh(topics, deadline)
+        .await
+        .map_err(unreachable)?;
+    let id = cluster.metadata().cluster_id.as_deref();
+    id.map(Str::from)
+        .ok_or_else(|| "the source has no cluster id".to_owned())
+}
+
+fn unreachable(error: Error) -> String {
+    let next = match error {
+        Error::Denied { .. } | Error::Protocol { .. } | Error::Closed { .. } => {
+            "check the security settings in the link's client file"
+        }
+        _ => "check that it runs, and its address",
+    };
+    format!("the source cannot be reached: {error}; {next}")
+}
+
+/// Words for an error of the source. `what` is the attempt, such as "list its ACLs".
+pub(crate) fn failed(what: &str) -> impl Fn(Error) -> String {
+    move |error| match error
+        .code()
+        .is_some_and(|it| it.name().ends_with("AUTHORIZATION_FAILED"))
+    {
+        true => format!("the link may not {what} at the source; give its user that permission"),
+        false => format!("the link cannot {what} at the source: {error}"),
+    }
+}

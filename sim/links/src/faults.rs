@@ -1,0 +1,111 @@
+//! What happens to the two clusters. Each fault ends by itself, but several can overlap.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+use world::{NodeId, World};
+
+use crate::board::{Blow, Shared, Stage};
+use crate::sites::Sites;
+use crate::{Ending, Verdict};
+
+const STEP_MS: u64 = 10;
+/// The storm ends then, even if the operator is not done.
+const STORM_MS_MAX: u64 = 70_000;
+const MS: u64 = 1_000_000;
+
+/// Runs faults until the topics have been switched for some seconds.
+pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
+    let mut rng = sites.world.stream("faults", 0);
+    let mut below = |bound: u64| rng.next_u64() % bound;
+    let (mut apart, mut dead, mut down) = (false, Vec::new(), Vec::new());
+    let (mut next_ms, rest_ms) = (4_000, 1_000 << below(4));
+    for now_ms in (0..STORM_MS_MAX).step_by(STEP_MS as usize) {
+        sites.run_for(Duration::from_millis(STEP_MS))?;
+        let mut board = board.lock();
+        if board.stage == Stage::Quiet || board.violation.is_some() {
+            break;
+        }
+        if std::mem::take(&mut board.has_new_phase) && below(3) == 0 {
+            next_ms = now_ms + (below(100) << below(5));
+        }
+        let blow = board.blow.take();
+        drop(board);
+        match blow {
+            Some(Blow::CutSites) => apart = true,
+            Some(Blow::JoinSites) => {
+                apart = false;
+                each_pair(&sites.source, &sites.target, |from, to| {
+                    sites.world.free_link(from, to)
+                });
+            }
+            Some(Blow::KillSource) => dead.clone_from(&sites.source),
+            Some(Blow::RestartSourceWithoutPower) => {
+                if sites.world.is_running(sites.source[0]) {
+                    sites.world.lose_power(sites.source[0]);
+                    down.push((now_ms + 200, sites.source[0]));
+                }
+            }
+            None => {}
+        }
+        if apart {
+            each_pair(&sites.source, &sites.target, |from, to| {
+                sites.world.cut_link(from, to)
+            });
+        }
+        for (_, node) in down.extract_if(.., |(until_ms, _)| *until_ms <= now_ms) {
+            if !sites.world.is_running(node) {
+                sites.world.start(node);
+            }
+        }
+        for node in &dead {
+            if sites.world.is_running(*node) {
+                sites.world.lose_power(*node);
+            }
+        }
+        if now_ms >= next_ms && sites.plan.ending != Ending::Deletion {
+            let ms = 50 + (below(1_000) << below(4));
+            down.extend(strike(sites, ms, &mut below).map(|it| (now_ms + ms, it)));
+            next_ms = now_ms + ms + below(rest_ms);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the node that it has stopped.
+fn strike(sites: &mut Sites, ms: u64, below: &mut impl FnMut(u64) -> u64) -> Option<NodeId> {
+    let (own, other) = match sites.plan.spares_source || below(2) == 0 {
+        true => (&sites.target, &sites.source),
+        false => (&sites.source, &sites.target),
+    };
+    let (node, world) = (own[below(own.len() as u64) as usize], &mut sites.world);
+    let peers = Vec::from_iter(own.iter().copied().filter(|it| *it != node));
+    match below(10) {
+        _ if !world.is_running(node) => {}
+        0..2 => world.kill(node),
+        2..4 => world.lose_power(node),
+        4..6 => world.pause(node, ms * MS, below(2) == 0),
+        // It still has its clients, but its metadata get old.
+        6..8 => cut_for(world, vec![node], peers, ms),
+        8 => cut_for(world, vec![node], other.clone(), ms),
+        _ => cut_for(world, own.clone(), other.clone(), ms),
+    }
+    Some(node).filter(|it| !world.is_running(*it))
+}
+
+fn cut_for(world: &mut World, some: Vec<NodeId>, others: Vec<NodeId>, ms: u64) {
+    each_pair(&some, &others, |from, to| world.cut_link(from, to));
+    world.at(world.now_ns() + ms * MS, move |world| {
+        each_pair(&some, &others, |from, to| world.free_link(from, to));
+    });
+}
+
+fn each_pair(some: &[NodeId], others: &[NodeId], mut act: impl FnMut(NodeId, NodeId)) {
+    for (a, b) in some
+        .iter()
+        .flat_map(|a| others.iter().map(move |b| (*a, *b)))
+    {
+        act(a, b);
+        act(b, a);
+    }
+}

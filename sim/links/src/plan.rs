@@ -1,0 +1,58 @@
+//! What a seed chooses.
+
+use rand_core::Rng;
+use world::{Profile, World};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Promotion,
+    /// The source dies, or the sites are cut apart. Later it comes back.
+    Failover,
+    /// The source loses records that it has committed, as Kafka does in an unclean election.
+    Loss,
+    /// The source deletes records before they are copied. The operator accepts that, and promotes.
+    Deletion,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Plan {
+    pub seed: u64,
+    pub ending: Ending,
+    pub source_nodes: usize,
+    pub target_nodes: usize,
+    /// The source knows no links, so an ACL is its fence.
+    pub is_like_kafka: bool,
+    pub forwards: bool,
+    /// Some applications stay at the source until its fence stops them.
+    pub has_stragglers: bool,
+    /// Then no member of a group loses its session there.
+    pub spares_source: bool,
+}
+
+impl Plan {
+    #[must_use]
+    pub fn draw(seed: u64) -> Plan {
+        let mut rng = World::new(seed, Profile::calm()).stream("plan", 0);
+        let mut one_in = |count: u64| rng.next_u64().is_multiple_of(count);
+        let ending = match seed % 10 {
+            0..6 => Ending::Promotion,
+            6..8 => Ending::Failover,
+            8 => Ending::Loss,
+            _ => Ending::Deletion,
+        };
+        Plan {
+            seed,
+            ending,
+            source_nodes: if one_in(3) || ending == Ending::Loss {
+                1
+            } else {
+                3
+            },
+            target_nodes: if one_in(3) { 1 } else { 3 },
+            is_like_kafka: one_in(2),
+            forwards: !one_in(3) && matches!(ending, Ending::Promotion | Ending::Failover),
+            has_stragglers: one_in(2),
+            spares_source: one_in(4),
+        }
+    }
+}
