@@ -49,8 +49,8 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving objects azure tiers connect connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
-[ "$*" != sample ] || set -- kill transactions tools cluster security monitoring console schemas packages backup moving-sample objects tiers-sample viewer streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
+parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving links objects azure tiers connect connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
+[ "$*" != sample ] || set -- kill transactions tools cluster security monitoring console schemas packages backup moving-sample links-sample objects tiers-sample viewer streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -75,6 +75,8 @@ for name in ${*:-$parts}; do
         backup) part backup python_part backup tests/backup/backup.py ;;
         moving) part moving python_part moving tests/backup/moving.py ;;
         moving-sample) part moving-sample python_part moving-sample tests/backup/moving.py --sample ;;
+        links) part links python_part links tests/links/links.py ;;
+        links-sample) part links-sample python_part links-sample tests/links/links.py --sample ;;
         objects) part objects python_part objects tests/backup/contract.py ;;
         azure) part azure python_part azure tests/backup/contract.py --azure ;;
         tiers) part tiers python_part tiers tests/tiers/tiers.py ;;

@@ -16,6 +16,7 @@ mod groups;
 mod instant;
 mod lone_voter;
 mod parts;
+mod promotion;
 mod quorum;
 mod replication;
 mod run;

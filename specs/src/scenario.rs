@@ -7,8 +7,8 @@ use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
 use crate::{
-    compaction, floors, groups, lone_voter, quorum, replication, shares, single, stable_offset,
-    sweeps, transactions, writes,
+    compaction, floors, groups, lone_voter, promotion, quorum, replication, shares, single,
+    stable_offset, sweeps, transactions, writes,
 };
 
 pub struct Scenario {
@@ -36,6 +36,7 @@ impl Scenario {
             writes::scenarios(),
             sweeps::scenarios(),
             floors::scenarios(),
+            promotion::scenarios(),
         ];
         models.into_iter().flatten().collect()
     }

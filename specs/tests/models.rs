@@ -11,6 +11,7 @@ fn small_scenarios_are_clean() {
         "m13-few-files",
         "m14-sweeps",
         "m15-rises",
+        "m16-promotion",
     ] {
         let scenario = all.iter().find(|it| it.name == name).expect("it exists");
         assert_eq!(scenario.run().verdict, Verdict::Clean, "{name}");

@@ -17,7 +17,7 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
 import run as clients
-from nodes import LIMIT, Cluster, KafkaNode, Node, expect, ottla, until
+from nodes import LIMIT, OTHER_CLUSTER_ID, Cluster, KafkaNode, Node, expect, ottla, until
 from support import jvm
 from support.broker import ROOT, WORK, Results, binary
 from tools import Wrong
@@ -63,6 +63,7 @@ class Move:
 
     def found(self):
         self.old.add().settings = SETTINGS + OF_ONE_NODE
+        self.old.nodes[1].cluster_id = OTHER_CLUSTER_ID
         for _ in range(3):
             self.new.add().settings = SETTINGS
         self.old.found(("broker,controller",))
@@ -122,6 +123,23 @@ class Move:
         expect("the group is described", "billing" in self.type_in(*blocks("4. Check the result", "console")), True)
         return f"{len(self.orders)} orders were billed once"
 
+    def link(self):
+        _, copy, forward, promote = blocks("With a link", "console")
+        self.order(self.old, 100)
+        self.bill(self.old, leaving=30)
+        self.type_in(copy)
+        self.order(self.old, 200)
+        self.bill(self.old, leaving=10)
+        self.expect_same("acl list")
+        self.type_in(forward)
+        self.bill(self.new, leaving=5)
+        self.type_in(promote)
+        self.expect_copied()
+        expect("offsets", *[it.run("consume", "orders", "--until-end", "-p", 0, "-f", r"%o %v\n") for it in (self.new, self.old)])
+        if self.old.ask("acl list") != self.new.ask("acl list"):
+            # Only the source has the fences.
+            self.old.run("acl", "delete", "*", "--yes")
+
     def backup(self):
         first, last = blocks("With a pause", "console")
         self.order(self.old, 100)
@@ -170,12 +188,12 @@ class Move:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--sample", action="store_true")
-    parser.add_argument("recipes", nargs="*", help="backup, fresh, mirror")
+    parser.add_argument("recipes", nargs="*", help="link, backup, fresh, mirror")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ["OTTLA_BIN"] = str(binary())
     results = Results("moving-sample" if options.sample else "moving")
-    for name in options.recipes or ["backup", "fresh", "mirror"][: 2 if options.sample else 3]:
+    for name in options.recipes or ["link", "backup", "fresh", "mirror"][: 3 if options.sample else 4]:
         shutil.rmtree(FOLDER / name, ignore_errors=True)
         (FOLDER / name).mkdir(parents=True)
         os.chdir(FOLDER / name)

@@ -16,11 +16,11 @@ Ack = namedtuple("Ack", "number partition offset time")
 
 
 class Producer(threading.Thread):
-    def __init__(self, name, command, cluster, partitions):
+    def __init__(self, name, command, cluster, partitions, topic=TOPIC):
         super().__init__(name=name, daemon=True)
         self.acks = []
         self.log = cluster.nodes[1].folder.parent / f"{name}.log"
-        words = [*command, cluster.bootstrap, TOPIC, str(partitions), name]
+        words = [*command, cluster.bootstrap, topic, str(partitions), name]
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
         self.start()

@@ -11,6 +11,7 @@ import tools
 from support.broker import Broker, binary
 
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
+OTHER_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 LIMIT = 120  # seconds for anything; only a cluster that hangs needs that long
 # Below the ports of outgoing connections, so that none takes the port of a node that is down.
 PORTS = iter(range(random.randrange(12_000, 30_000), 32_000))
@@ -55,6 +56,7 @@ class Node(Broker):
         self.address = f"{host}:{self.port}"
         self.controller = f"{host}:{free_port()}"
         self.is_broker = True
+        self.cluster_id = CLUSTER_ID
         self.prefix = []
         self.program = binary()
         self.options = ["--node-id", number, "--listen", self.address, "--data", self.data]
@@ -78,7 +80,7 @@ class Node(Broker):
         self.format()
 
     def format(self):
-        ottla("format", "--cluster-id", CLUSTER_ID, "--config", self.file)
+        ottla("format", "--cluster-id", self.cluster_id, "--config", self.file)
 
     def command(self):
         return [*self.prefix, self.program, "serve", "--output", "json", *map(str, self.options)]
@@ -90,7 +92,7 @@ class Node(Broker):
 
 class KafkaNode(Node):
     def format(self):
-        tools.tool("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config", self.file)
+        tools.tool("kafka.tools.StorageTool", "format", "--cluster-id", self.cluster_id, "--config", self.file)
 
     def command(self):
         java = tools.command("kafka.Kafka", self.file)

@@ -91,6 +91,11 @@ fn a_journal_with_parity_after_a_kill() {
 }
 
 #[test]
+fn a_link_opens_after_a_kill() {
+    opens_whole("links-1/one-killed");
+}
+
+#[test]
 fn a_bucket_alone_is_restored() {
     ["objects-1", "9d595287", "objects-1-labels"]
         .into_iter()

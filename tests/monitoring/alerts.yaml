@@ -56,6 +56,24 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="SchemaRegistryNotLoaded", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="SchemaChangesFail", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 2}]}
+  - name: links stop, lag, and miss records
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_partitions{instance="1", link="a", state="stopped"}', values: 1x30}
+      - {series: 'ottla_link_partitions{instance="2", link="a", state="failing"}', values: 1x30}
+      - {series: 'ottla_link_partitions{instance="1", link="b", state="behind"}', values: 1x30}
+      - {series: 'ottla_link_behind_seconds{instance="1", link="a"}', values: 0+60x30}
+      - {series: 'ottla_link_behind_seconds{instance="1", link="b"}', values: 1x30}
+      - {series: 'ottla_link_offsets_age_seconds{instance="1", link="b"}', values: 0+60x30}
+      - {series: 'ottla_link_warnings{instance="1", link="c"}', values: 1x30}
+      - {series: 'ottla_link_warnings{instance="1", link="d"}', values: 0x30}
+      - {series: 'ottla_link_left_offsets{instance="1", link="a"}', values: 0x30}
+      - {series: 'ottla_link_left_offsets{instance="1", link="b"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="LinkDoesNotCopy", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="LinkFallsBehind", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 3}]}
+      - {expr: 'count(ALERTS{alertname="RecordsAfterPromotion", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
+
   - name: a bucket fails, falls behind, and loses an object
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Writes docs/reference/metrics.md from the metrics of a real node and from the shipped alerts."""
 
+import json
 import re
 import sys
 from pathlib import Path
@@ -46,6 +47,17 @@ def series(text, name):
     return re.findall(rf"^{name}(?:_count)?(\{{.*\}})? ", text, re.MULTILINE)
 
 
+def add_link(site):
+    """Starts another cluster with a topic and a group, and links the cluster of OTTLA_BOOTSTRAP to it."""
+    serve = "ottla serve --data source --listen 127.0.0.1:0 --output json -X ottla.http.listener=off -X offsets.topic.num.partitions=1"
+    site.run(f"{serve} -X ottla.disk.reserve.bytes=0 > source.json 2>> source.log &")
+    until("the source of a link", lambda: site.read("source.json").endswith("\n"))
+    address = json.loads(site.read("source.json"))["listeners"][0]
+    for command in "topic create linked", "produce linked <<< x", "consume linked --group linked --from-beginning -n 1":
+        site.run(f"ottla {command} --timeout 60s -b {address}")
+    site.run(f"ottla link create old --source {address} --topics linked --timeout 60s")
+
+
 def scrape():
     """The metrics of a node that has a series of each, because only a series shows its labels."""
     with Site("metrics-page") as site:
@@ -60,6 +72,7 @@ def scrape():
         site.env["OTTLA_BOOTSTRAP"] = site.ports("localhost:9091")
         for command in "topic create orders -c remote.storage.enable=true", "produce orders <<< x", "consume orders --group billing -n 1":
             site.run(f"ottla {command} --timeout 60s")
+        add_link(site)
         text = ""
 
         def is_complete():

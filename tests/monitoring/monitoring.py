@@ -100,6 +100,7 @@ class Story:
     def clients_work(self):
         self.ottla("topic create orders -p 3 -r 3 -c min.insync.replicas=3")
         self.ottla("topic create archive -r 3 -c remote.storage.enable=true")
+        metrics_page.add_link(self.site)
         self.ottla("topic create single -p 3 -r 1")
         self.ottla("topic create risky -r 2 -c min.insync.replicas=1 -c unclean.leader.election.enable=true")
         for partition in range(3):

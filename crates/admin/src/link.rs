@@ -230,9 +230,7 @@ impl Survey {
             troubles: problems.len() + warnings.len(),
             problems,
             warnings,
-            offsets_age_ms: steward
-                .and_then(|it| known(it.offsets_age_ms))
-                .filter(|_| held_groups > 0),
+            offsets_age_ms: steward.and_then(|it| known(it.offsets_age_ms)),
             source_cluster: link.source_cluster_id.to_string(),
             settings: settings
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -252,6 +250,14 @@ pub async fn statuses(admin: &mut Admin<TokioEnv>) -> Result<Vec<LinkStatus>, Fa
     {
         Some(true) => Ok(Survey::take(admin).await?.statuses()),
         _ => Ok(Vec::new()),
+    }
+}
+
+impl LinkStatus {
+    /// Whether it has found the groups of the source, and copied their offsets. Until then, one of them would start
+    /// here from nothing.
+    pub fn has_groups(&self) -> bool {
+        self.copies == 0 || self.offsets_age_ms.is_some_and(|it| it <= 6 * CURRENT_MS)
     }
 }
 

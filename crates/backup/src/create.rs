@@ -20,6 +20,7 @@ use client::Admin;
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use env_tokio::TokioEnv;
 use metadata::configs::MIN_INSYNC_REPLICAS;
+use metadata::links::SEALED_BY;
 use protocol::Str;
 use registry::service::TOPIC as SCHEMAS_TOPIC;
 use types::ErrorCode;
@@ -345,7 +346,8 @@ fn saved(topic: &client::Topic, entries: &[ConfigEntry]) -> Topic {
             let is_retention = RETENTION_KEYS.contains(&&*it.name)
                 || (is_compacted && COMPACTION_KEYS.contains(&&*it.name));
             // Throttles name brokers of this cluster.
-            (it.config_source == OF_TOPIC || is_retention) && !it.name.contains(".throttled.")
+            let is_of_cluster = it.name.contains(".throttled.") || it.name == SEALED_BY;
+            (it.config_source == OF_TOPIC || is_retention) && !is_of_cluster
         }),
         partitions: Vec::new(),
     }

@@ -4,12 +4,15 @@
 
 use std::collections::BTreeSet;
 
-use client::Error;
 use client::admin::{ConfigChange, Resource as Configured, ResourceKind};
+use client::{Error, Repeat};
 use metadata::features::LINKS_VERSION;
 use metadata::links::{Fence, LinkedTopic, SEALED_BY};
 use protocol::describe_configs_request::DescribeConfigsResource;
-use protocol::{DescribeAclsRequest, DescribeConfigsRequest, Str};
+use protocol::{
+    DescribeAclsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
+    Str,
+};
 use security::Principal;
 use security::acl::{Acl, Operation, Pattern, Permission, Resource, WILDCARD};
 use types::{ErrorCode, Mono};
@@ -89,12 +92,15 @@ pub(crate) async fn choose(
     let mut topics = Vec::from_iter(topics.iter_mut().filter(|(_, it)| !it.terms.is_unfenced));
     if topics.is_empty() || can_seal(client).await? {
         topics.iter_mut().for_each(|(_, it)| it.fence = Fence::Seal);
-        return Ok(Ok(()));
+        return may_seal(client, topics.iter().map(|(name, _)| name)).await;
     }
     let Some(acls) = list_acls(client).await? else {
         let why = "the source has no authorizer, so nothing can keep producers away from it; stop them, and add --unfenced";
         return Ok(Err(why.to_owned()));
     };
+    if !may_alter_cluster(client).await? {
+        return Ok(Err("the link's user needs Alter on the source cluster, to create the ACL that is the fence".to_owned()));
+    }
     let mut open = Vec::new();
     for (name, topic) in topics {
         topic.fence = match has_acl(&acls, Resource::Topic, name) {
@@ -115,6 +121,59 @@ pub(crate) async fn choose(
             some(open)
         )),
     })
+}
+
+/// A link that may not set a fence may not lift it either, so it could not even cancel its promotion.
+async fn may_seal(
+    client: &mut Client,
+    topics: impl Iterator<Item = &Str>,
+) -> Result<Result<(), String>, String> {
+    let change = vec![(
+        SEALED_BY.to_owned(),
+        ConfigChange::Append("trial".to_owned()),
+    )];
+    let changes = Vec::from_iter(topics.map(|it| (Configured::topic(it.clone()), change.clone())));
+    let failed = failed("alter the settings of a topic");
+    for (topic, result) in client
+        .alter_configs(&changes, true)
+        .await
+        .map_err(&failed)?
+    {
+        match result {
+            Err(error) if error.is_retriable() => return Err(failed(error)),
+            Err(error) if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+                return Ok(Err(format!(
+                    "the link's user needs AlterConfigs on {} at the source, to seal it",
+                    topic.name
+                )));
+            }
+            Err(error) => {
+                return Ok(Err(format!(
+                    "the source cannot seal {}: {error}",
+                    topic.name
+                )));
+            }
+            Ok(()) => {}
+        }
+    }
+    Ok(Ok(()))
+}
+
+async fn may_alter_cluster(client: &mut Client) -> Result<bool, String> {
+    let request = |_| DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
+    let (cluster, check) = (client.cluster(), |it: &DescribeClusterResponse| {
+        Error::check(it.error_code, None)
+    });
+    let response = cluster
+        .call_any(Repeat::Always, cluster.deadline(), request, check)
+        .await;
+    let operations = response
+        .map_err(failed("describe the cluster"))?
+        .cluster_authorized_operations;
+    Ok(operations & (1 << Operation::Alter as i8) != 0)
 }
 
 pub(crate) async fn place(client: &mut Client, topics: &[Fenced]) -> Result<(), String> {

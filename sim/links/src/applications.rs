@@ -9,6 +9,7 @@
 
 use client::{Producer, ProducerRecord, TopicPartition};
 use env::{Env, Spawner};
+use metadata::links::ItemState;
 use world::SimEnv;
 
 use crate::Ending;
@@ -234,7 +235,7 @@ async fn audit(user: User, side: Side) {
             }
             if member.member().commit_positions().await.is_ok() && side == Side::Source {
                 let mut board = user.board.lock();
-                let first = usize::from(board.is_audit_sealed);
+                let first = usize::from(board.audit >= Some(ItemState::Sealed));
                 for commits in &mut board.audit_commits[first..] {
                     commits.extend(records.iter().map(|it| (it.at.partition, it.offset.0 + 1)));
                 }

@@ -76,7 +76,7 @@ pub(crate) struct Board {
     pub audit_commits: [BTreeMap<i32, i64>; 2],
     /// The newest metadata of the target, and their offset.
     pub linked: BTreeMap<TopicPartition, Linked>,
-    pub is_audit_sealed: bool,
+    pub audit: Option<ItemState>,
     offset: i64,
     /// A topic has entered a phase since the faults last looked.
     pub has_new_phase: bool,
@@ -92,7 +92,7 @@ impl Board {
         let audit = image
             .links()
             .item(ItemKind::Group, &Str::from_static(AUDIT));
-        self.is_audit_sealed |= audit.is_some_and(|(_, it)| it >= ItemState::Sealed);
+        self.audit = audit.map(|(_, it)| it);
         for (topic, _) in image
             .links()
             .all()

@@ -34,6 +34,8 @@ pub(crate) async fn run(user: User) {
         .await;
     user.sleep(below(4_000)).await;
     if plan.forwards {
+        user.wait("the group to be held", |it| it.audit.is_some())
+            .await;
         user.order(Action::Alter, |it| {
             it.settings = vec!["forward=true".into()]
         })

@@ -62,7 +62,13 @@ async fn read_log(user: &User, side: Side, at: &TopicPartition) -> Verdict<Log> 
             match consumer.lag(at) {
                 Some(0) => break,
                 _ if polls > POLLS_MAX => {
-                    return Err(("run", format!("{at} cannot be read to its end at {side:?}")));
+                    return Err((
+                        "run",
+                        format!(
+                            "{at} cannot be read to its end at {side:?}: {:?}",
+                            consumer.trouble(at)
+                        ),
+                    ));
                 }
                 _ => {}
             }

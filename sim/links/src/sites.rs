@@ -5,13 +5,19 @@ use std::time::Duration;
 
 use broker::links::{LinkHost, LinkRunner, Preview, Produce};
 use broker::program::Process;
-use broker::{BrokerConfig, ClusterConfig, Limits, ListenerConfig};
+use broker::{
+    BrokerConfig, ClusterConfig, Limits, ListenerConfig, ListenerSecurity, SaslConfig,
+    SecurityConfig,
+};
+use channel::{Credentials, Dialer};
 use client::ClientOptions;
 use futures_util::future::BoxFuture;
 use metadata::links::Definition;
 use protocol::Str;
 use protocol::ottla_describe_links_response::LinkReport;
+use security::Secret;
 use security::authorizer::Authorizer;
+use security::sasl::Mechanism;
 use types::{BrokerId, Uuid};
 use world::{NodeId, Profile, SimEnv, World};
 
@@ -19,6 +25,9 @@ use crate::board::{Shared, User};
 use crate::{Ending, Plan, Verdict};
 
 const PORT: u16 = 9092;
+/// The listener for nodes, and their user and password there.
+const NODES: (&str, u16) = ("NODES", 9093);
+const NODE: &str = "node";
 
 const SETTINGS: [(&str, &str); 15] = [
     ("auto.create.topics.enable", "false"),
@@ -137,15 +146,16 @@ fn config(plan: &Plan, side: Side, node_id: BrokerId, host: &str) -> BrokerConfi
     for key in ["min.insync.replicas", "transaction.state.log.min.isr"] {
         settings.push((key.to_owned(), size.min(2).to_string()));
     }
+    let listener = |(name, port): (&str, u16)| ListenerConfig {
+        name: name.to_owned(),
+        host: "0.0.0.0".to_owned(),
+        port,
+        advertised: Some((host.to_owned(), port)),
+    };
     let mut config = BrokerConfig {
         node_id,
         rack: None,
-        listeners: vec![ListenerConfig {
-            name: "PLAINTEXT".to_owned(),
-            host: "0.0.0.0".to_owned(),
-            port: PORT,
-            advertised: Some((host.to_owned(), PORT)),
-        }],
+        listeners: [("PLAINTEXT", PORT), NODES].map(listener).into(),
         cluster_id: Some(Uuid([7 + side as u8; 16]).into()),
         cluster: ClusterConfig::default(),
         security: Default::default(),
@@ -161,14 +171,15 @@ fn config(plan: &Plan, side: Side, node_id: BrokerId, host: &str) -> BrokerConfi
         },
         static_configs: settings.into_iter().collect(),
     };
+    config.cluster.inter_broker_listener = Some(NODES.0.to_owned());
     if size > 1 {
         config.cluster.voters = side
             .hosts(plan)
-            .map(|(id, host)| (id, (host, PORT)))
+            .map(|(id, host)| (id, (host, NODES.1)))
             .collect();
     }
     if plan.is_like_kafka {
-        config.security.authorizer = Some(Authorizer::new("", true).expect("it has no names"));
+        config.security = with_acls();
     }
     if (side, plan.ending) == (Side::Source, Ending::Loss) {
         config
@@ -176,6 +187,32 @@ fn config(plan: &Plan, side: Side, node_id: BrokerId, host: &str) -> BrokerConfi
             .insert("ottla.durability".to_owned(), "replicated".to_owned());
     }
     config
+}
+
+/// Clients are anonymous, and may do whatever has no ACL.
+fn with_acls() -> SecurityConfig {
+    let sasl = SaslConfig {
+        passwords: [(NODE.to_owned(), Secret::new(NODE))].into(),
+        ..SaslConfig::new(&[Mechanism::Plain])
+    };
+    let dialer = Dialer {
+        tls: None,
+        sasl: Some(Credentials::new(Mechanism::Plain, NODE, Secret::new(NODE)).into()),
+    };
+    SecurityConfig {
+        listeners: [(
+            NODES.0.to_owned(),
+            ListenerSecurity {
+                tls: None,
+                sasl: Some(sasl),
+            },
+        )]
+        .into(),
+        authorizer: Some(Authorizer::new("User:node", true).expect("the name is valid")),
+        to_brokers: dialer.clone(),
+        to_controllers: dialer,
+        ..SecurityConfig::default()
+    }
 }
 
 async fn run(env: SimEnv, config: BrokerConfig, plan: Plan, side: Side, board: Shared) {

@@ -32,10 +32,17 @@ fn the_list_is_true() {
         }
     }
     // No scenario runs these parts. Tests of their own name their bugs, and find them.
-    for kit in ["sim/connect", "sim/streams"] {
+    for kit in ["sim/connect", "sim/links", "sim/streams"] {
         read(&root.join(kit), kit, &mut planted, &mut tested);
     }
-    let parts = ["connect-", "registry-", "streams-", "table-", "validation-"];
+    let parts = [
+        "connect-",
+        "link-",
+        "registry-",
+        "streams-",
+        "table-",
+        "validation-",
+    ];
     planted.retain(|name, _| {
         !(parts.iter().any(|part| name.starts_with(part)) && tested.contains_key(name))
     });

@@ -259,6 +259,21 @@ pub(super) async fn alter(session: &mut Session<'_>, args: &Alter) -> Result<Exi
 }
 
 pub(super) async fn forward(session: &mut Session<'_>, args: &Forward) -> Result<Exit> {
+    let may_begin = |survey: &Survey| {
+        args.off
+            || survey
+                .link(&args.name)
+                .ok()
+                .is_none_or(|it| survey.status(it).has_groups())
+    };
+    if !session.wait(SHOWN_WITHIN, may_begin).await?.1 {
+        let why = "the link has no recent offsets of the source's groups, so one of them could start here from nothing";
+        let next = format!(
+            "`ottla link status {} --wait` shows what it waits for",
+            args.name
+        );
+        return Err(Failure::new(Exit::Precondition, why).next(next).into());
+    }
     let setting = if args.off { "forward" } else { "forward=true" };
     change(session, &args.name, vec![setting.into()]).await
 }

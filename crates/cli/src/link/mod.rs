@@ -116,9 +116,7 @@ impl Session<'_> {
         // These messages say what to do.
         Err(match error {
             Error::Server {
-                code,
-                message: why,
-                ..
+                code, message: why, ..
             } if !why.is_empty() && failure.exit != Exit::NotAuthorised => match code {
                 ErrorCode::POLICY_VIOLATION | ErrorCode::DUPLICATE_RESOURCE => {
                     Failure::new(Exit::Precondition, why)

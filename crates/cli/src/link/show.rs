@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use admin::exit::Exit;
-use admin::link::{CURRENT_MS, LinkStatus, Survey};
+use admin::link::{LinkStatus, Survey};
 use admin::output::{self, Cell as _, Output, printable, table};
 use admin::progress::StatusLine;
 use anyhow::Result;
@@ -70,10 +70,8 @@ pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<E
 
 fn has_settled(status: &LinkStatus) -> bool {
     let mut partitions = status.topics.iter().flat_map(|it| &it.partitions);
-    let has_offsets =
-        status.held_groups == 0 || status.offsets_age_ms.is_some_and(|it| it <= 6 * CURRENT_MS);
     partitions.any(|it| it.is_stopped)
-        || has_offsets
+        || status.has_groups()
             && status
                 .topics
                 .iter()
@@ -92,7 +90,7 @@ fn text(output: Output, status: &LinkStatus) -> String {
     if !status.groups.is_empty() {
         let _ = write!(text, "\n{}", table(output, &status.groups));
     }
-    if let Some(ms) = status.offsets_age_ms {
+    if let Some(ms) = status.offsets_age_ms.filter(|_| status.held_groups > 0) {
         let _ = writeln!(text, "the offsets of held groups are {ms} ms old");
     }
     let mut failures = Vec::from_iter(status.topics.iter().filter_map(|it| it.failure.clone()));

@@ -74,9 +74,7 @@ async fn watch(round: &mut Round<'_>) -> Result<(), String> {
                 let fenced = topics.iter().filter_map(|(name, it)| Some(it.to_record(image.topic(name)?.id)));
                 records.extend(fenced.map(MetadataRecord::from));
             }
-            Err(_) => warnings.push(
-                "the source is back, and has no ACLs with which the link could fence it; keep producers away from it".to_owned(),
-            ),
+            Err(_) => warnings.push("the source is back, and the link cannot fence it, for lack of ACLs or of permission; keep producers away from it".to_owned()),
         }
     }
     for (at, found) in client

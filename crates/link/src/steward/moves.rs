@@ -141,6 +141,7 @@ async fn finish(site: &Site, client: &mut Client, link: &Link, name: &Str) -> Re
         name.clone(),
         offsets::to_apply(&image, &last, |_, _| i64::MAX),
     );
+    tracing::debug!(group = %name, offsets = ?last, "the last offsets of a group");
     let has_all = group.1.len() == last.len();
     if !has_all || apply_to_groups(site, GroupStep::Finish, vec![group]).await != [ErrorCode::NONE]
     {

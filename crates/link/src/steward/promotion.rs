@@ -116,7 +116,7 @@ impl Promotions {
                 (Phase::Draining, String::new())
             }
             _ if waited_ms > terms.timeout_ms.into() => {
-                (Phase::Cancelling, why_open(round, &topics).await)
+                (Phase::Cancelling, why_open(round, &topics, waited_ms).await)
             }
             _ => return Ok(()),
         };
@@ -246,7 +246,7 @@ fn lag(report: Option<&PartitionReport>) -> String {
 }
 
 /// Why a partition was not closed in time.
-async fn why_open(round: &Round<'_>, topics: &[Fenced]) -> String {
+async fn why_open(round: &Round<'_>, topics: &[Fenced], waited_ms: i64) -> String {
     let survey = survey(&round.desk.site).await;
     let partitions = topics
         .iter()
@@ -260,12 +260,12 @@ async fn why_open(round: &Round<'_>, topics: &[Fenced]) -> String {
     let reasons = partitions.map(|(name, id, stopped): (_, _, &Str)| {
         let why = match survey.partitions.get(&id) {
             _ if !stopped.is_empty() => format!("has stopped: {stopped}"),
-            Some(it) if it.problem.is_empty() && it.quiet_ms < QUIET_MS => {
+            Some(it) if it.problem.is_empty() && it.quiet_ms < QUIET_MS.min(waited_ms - QUIET_MS) => {
                 "gets records despite the fence; stop the producers that are super users".to_owned()
             }
             Some(it) if it.problem.is_empty() && it.stable_end < it.end => "has an open transaction at the source".to_owned(),
             Some(it) if it.problem.is_empty() && it.source_end <= it.end => {
-                "has records that the source does not commit, or a leader there that does not show the fence".to_owned()
+                "needs more time, has records that the source does not commit, or has a leader there that does not show the fence".to_owned()
             }
             report => lag(report),
         };

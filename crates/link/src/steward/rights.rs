@@ -58,12 +58,15 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
     let client = source.open(site, link, client::Topics::None).await?;
     if link.definition.copies(Part::Acls) {
         match fence::list_acls(client).await {
-            Ok(Some(acls)) if site.host.has_authorizer() => {
+            Ok(Some(acls)) => {
                 // A fence is in the metadata before it is at the source, so these must be newer than the list.
                 records = acl_changes(&site.host.image(), link, &acls, warnings);
+                if !records.is_empty() && !site.host.has_authorizer() {
+                    records.clear();
+                    warnings.push(NO_AUTHORIZER.to_owned());
+                }
             }
-            Ok(Some(acls)) if !acls.is_empty() => warnings.push(NO_AUTHORIZER.to_owned()),
-            Ok(_) => {}
+            Ok(None) => {}
             Err(why) => warnings.push(format!("{why}, or skip acls")),
         }
     }

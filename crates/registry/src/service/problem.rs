@@ -86,6 +86,11 @@ impl From<TableError> for Problem {
             }) => Problem::invalid_schema(format_args!(
                 "it is too large for the topic {TOPIC} (max.message.bytes): {error}"
             )),
+            // A link still copies the topic, or has taken it away.
+            TableError::NotDone(Error::Server {
+                code: ErrorCode::POLICY_VIOLATION,
+                message,
+            }) => Code::NotPermitted.because(format!("The registry is read-only. {message}")),
             TableError::NotDone(_) | TableError::Unknown(_) => Problem::unavailable(error),
         }
     }

@@ -6,6 +6,7 @@ imagePullSecrets: []
 clusterId: ""
 
 # The Secret with ca.pem, node.pem, node.password, admin.password and admin.properties. Default: the name of the release.
+# The client file NAME.properties of a link belongs there, too.
 # docs/install.md shows how to make it.
 secret: ""
 

@@ -102,6 +102,26 @@ groups:
         annotations:
           summary: "On {{ $labels.instance }}, the last write to the journal of {{ $labels.dir }} was damaged."
           description: "Run `ottla explain journal_in_doubt`."
+      - alert: LinkDoesNotCopy
+        expr: sum by (job, link) (ottla_link_partitions{state=~"failing|stopped"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The link {{ $labels.link }} does not copy some partitions."
+          description: "Run `ottla link status {{ $labels.link }}`."
+      - alert: LinkFallsBehind
+        expr: max by (job, link) (ottla_link_behind_seconds > 60 or ottla_link_offsets_age_seconds > 300) or max by (job, link) (ottla_link_warnings) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} lags, or cannot follow its source."
+          description: "Run `ottla link status {{ $labels.link }}`."
+      - alert: RecordsAfterPromotion
+        expr: ottla_link_left_offsets > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of {{ $labels.link }} has taken records after a promotion."
+          description: "Run `ottla link status {{ $labels.link }}`."
       - alert: BucketFails
         expr: max by (job, instance) (ottla_objects_failing) == 1
         for: 2m

@@ -11,6 +11,7 @@ data:
     {{- if .Values.storage.journalSize }}
     ottla.disk.journal.dir=/mnt/journal/journal
     {{- end }}
+    ottla.links.dir=/etc/ottla/secret
     listeners=CLIENTS://0.0.0.0:9092,NODES://0.0.0.0:9093
     listener.security.protocol.map=CLIENTS:SASL_SSL,NODES:SASL_SSL
     inter.broker.listener.name=NODES

@@ -1,0 +1,53 @@
+#!/usr/bin/env python3
+"""Tests links between clusters of real processes. Apache Kafka is the source, where that is possible.
+
+  links.py [--sample] [STORY...]      with --sample: without Java, so Ottla stands in for Kafka, and there is no takeover
+"""
+
+import argparse
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
+import run as clients
+from failover import failover
+from nodes import KafkaNode, Node
+from sites import Sites
+from situations import changes, groups, parts, secured
+from support.broker import Results
+from takeover import takeover
+from tools import Wrong
+
+# Each with its source.
+SOURCES = {changes: KafkaNode, groups: KafkaNode, secured: KafkaNode, parts: Node, failover: Node, takeover: KafkaNode}
+STORIES = {it.__name__: (it, kind) for it, kind in SOURCES.items()}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--sample", action="store_true")
+    parser.add_argument("stories", nargs="*", help=", ".join(STORIES))
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    results = Results("links-sample" if options.sample else "links")
+    for name in options.stories or [it for it in STORIES if it != "takeover" or not options.sample]:
+        story, kind = STORIES[name]
+        sites = Sites(name, Node if options.sample else kind)
+        try:
+            if sites.is_kafka:
+                clients.java()
+            results.ok(name, story(sites) or "")
+        except clients.Missing as missing:
+            results.skip(name, str(missing))
+        except (Wrong, OSError, RuntimeError, subprocess.SubprocessError) as error:
+            results.fail(name, f"{error} (logs: tests/.work/run/links-{name}-*)")
+        finally:
+            if panics := sites.close():
+                results.check(name, panics)
+    return results.close()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
