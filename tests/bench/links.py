@@ -14,9 +14,10 @@ sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("c
 import run as clients
 import tools
 from nodes import KafkaNode, until
-from sites import AUTHORIZER, HERE, Sites, blocks, ecosystem_jars, flows, page
+from sites import HERE, Sites, blocks, ecosystem_jars, flows, page
 from support import jvm
 from support.broker import binary
+from takeover import ACLS
 
 RECORD_BYTES = 1024
 
@@ -109,7 +110,7 @@ def main():
     sites = Sites("bench", KafkaNode)
     try:
         sites.add()
-        sites.old.nodes[1].settings += [AUTHORIZER, "allow.everyone.if.no.acl.found=true"]
+        sites.old.nodes[1].settings += ACLS
         sites.found()
         sites.old.ask("topic create backlog -p 6")
         load(sites.old, "backlog", options.records, -1).wait()

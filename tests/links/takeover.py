@@ -15,6 +15,16 @@ from support import jvm
 
 # The first is promoted without a fault, to measure how long producers wait.
 LEDGERS = ["calm", "ledger"]
+# Clients are anonymous. Controllers must be super users, because they talk before they have read the ACLs.
+ACLS = [
+    AUTHORIZER,
+    "allow.everyone.if.no.acl.found=true",
+    "super.users=User:node",
+    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+    "sasl.mechanism.controller.protocol=PLAIN",
+    "listener.name.controller.sasl.enabled.mechanisms=PLAIN",
+    'listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="node" user_node="node";',
+]
 
 
 class Takeover:
@@ -28,7 +38,7 @@ class Takeover:
         self.jars, self.words, self.rows = ecosystem_jars(), Counter(), {}
         sites.add(3)
         for node in sites.old.nodes.values():
-            node.settings += [AUTHORIZER, "allow.everyone.if.no.acl.found=true"]
+            node.settings += ACLS
         self.old, self.new = sites.found()
 
     def writers(self, cluster, side):

@@ -177,6 +177,7 @@ async fn copy(user: User, side: Side) {
                 break;
             };
             for it in batch.iter() {
+                user.board.lock().copied.insert(number(it.value.as_deref()));
                 let result = ProducerRecord::new(OUTPUT, it.value.clone().unwrap_or_default());
                 drop(
                     transaction

@@ -72,11 +72,14 @@ pub(crate) struct Board {
     /// The values that the group `audit` has read, and for each partition the first offset that it read at the target.
     pub audited: BTreeSet<usize>,
     pub audited_from: BTreeMap<i32, i64>,
-    /// What it has committed at the source: before it was sealed, and at all.
+    /// The values that the group `copier` has read.
+    pub copied: BTreeSet<usize>,
+    /// What `audit` has committed at the source: before it was sealed, and at all.
     pub audit_commits: [BTreeMap<i32, i64>; 2],
     /// The newest metadata of the target, and their offset.
     pub linked: BTreeMap<TopicPartition, Linked>,
     pub audit: Option<ItemState>,
+    pub groups: usize,
     offset: i64,
     /// A topic has entered a phase since the faults last looked.
     pub has_new_phase: bool,
@@ -92,6 +95,9 @@ impl Board {
         let audit = image
             .links()
             .item(ItemKind::Group, &Str::from_static(AUDIT));
+        self.groups = (image.links().all())
+            .flat_map(|it| image.links().items_of(it.id, ItemKind::Group))
+            .count();
         self.audit = audit.map(|(_, it)| it);
         for (topic, _) in image
             .links()

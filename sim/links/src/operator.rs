@@ -13,8 +13,10 @@ use crate::applications::{self, INPUT, TABLE, TOPICS};
 use crate::board::{Blow, Board, Stage, User};
 use crate::sites::Side;
 
-/// How long the groups get to read the rest, and the steward to look at the source.
-const SETTLING_MS: u64 = 12_000;
+/// How long the groups get to read the rest. A fetch from a node that has lost power takes long to fail.
+const READING_MS_MAX: u64 = 60_000;
+/// How long they get to finish, and the steward to look at the source.
+const SETTLING_MS: u64 = 8_000;
 
 pub(crate) async fn run(user: User) {
     let (plan, mut below) = (user.plan, user.dice("operator", 0));
@@ -33,9 +35,11 @@ pub(crate) async fn run(user: User) {
     user.wait("the copies", |it| it.linked.len() == partitions)
         .await;
     user.sleep(below(4_000)).await;
-    if plan.forwards {
-        user.wait("the group to be held", |it| it.audit.is_some())
+    if matches!(plan.ending, Ending::Promotion | Ending::Failover) {
+        user.wait("the groups to be held", |it| it.groups == 2)
             .await;
+    }
+    if plan.forwards {
         user.order(Action::Alter, |it| {
             it.settings = vec!["forward=true".into()]
         })
@@ -65,8 +69,22 @@ pub(crate) async fn run(user: User) {
         let is_fenced = |it: &Board| it.linked.values().all(|it| it.topic.fence == Fence::Seal);
         user.wait("the fence after the failover", is_fenced).await;
     }
+    if matches!(plan.ending, Ending::Promotion | Ending::Failover) {
+        env::race(user.until(has_read_all), user.sleep(READING_MS_MAX)).await;
+    }
     user.sleep(SETTLING_MS).await;
     user.board.lock().is_done = true;
+}
+
+fn has_read_all(board: &Board) -> bool {
+    board.sent.iter().enumerate().all(|(value, sent)| {
+        let is_kept = || {
+            sent.side == Side::Target
+                || sent.offset < board.linked[&sent.at].progress.end.map(|it| it.0)
+        };
+        let is_due = sent.at.topic == INPUT && sent.offset.is_some() && is_kept();
+        !is_due || board.audited.contains(&value) && board.copied.contains(&value)
+    })
 }
 
 impl User {

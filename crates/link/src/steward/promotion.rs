@@ -227,7 +227,8 @@ async fn check(round: &Round<'_>, topics: &[Fenced], since: Mono) -> Result<(), 
     }
     // A group that is not held yet would start here without its offsets.
     let has_groups = lock(&round.desk.board).groups_at >= Some(since);
-    match has_groups || is_forced || !round.link.definition.copies(Part::Groups) {
+    let has_waited = is_forced && round.desk.site.ms_since(since) > CHECK_MS / 2;
+    match has_groups || has_waited || !round.link.definition.copies(Part::Groups) {
         true => Ok(()),
         false => Err("the link could not read all groups of the source; `ottla link status` says why, and --force goes on without them".to_owned()),
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::{ItemKind, ItemState, Link, Part, Phase, quota_key};
+use metadata::links::{Fence, ItemKind, ItemState, Link, Part, Phase, quota_key};
 use protocol::{MetadataRecord, RemoveAccessControlEntryRecord, Str};
 use security::acl::{Acl, Resource};
 use security::quota::{Entity, Kind, Rate};
@@ -59,8 +59,16 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
     if link.definition.copies(Part::Acls) {
         match fence::list_acls(client).await {
             Ok(Some(acls)) => {
-                // A fence is in the metadata before it is at the source, so these must be newer than the list.
-                records = acl_changes(&site.host.image(), link, &acls, warnings);
+                let now = site.host.image();
+                let steps = |image: &Image| {
+                    Vec::from_iter(
+                        image
+                            .topics_of_link(link.id)
+                            .map(|(_, it)| (it.attempt, it.phase)),
+                    )
+                };
+                let is_calm = steps(image) == steps(&now);
+                records = acl_changes(&now, link, &acls, is_calm, warnings);
                 if !records.is_empty() && !site.host.has_authorizer() {
                     records.clear();
                     warnings.push(NO_AUTHORIZER.to_owned());
@@ -112,10 +120,12 @@ impl Names<'_> {
     }
 }
 
+/// `is_calm` says that no promotion has made a step since the source was asked.
 fn acl_changes(
     image: &Image,
     link: &Link,
     at_source: &[Acl],
+    is_calm: bool,
     warnings: &mut Vec<String>,
 ) -> Vec<MetadataRecord> {
     let (mut linked, mut switched, mut moved) =
@@ -126,13 +136,15 @@ fn acl_changes(
         switched
             .0
             .extend(it.phase.is_switched().then_some(&*topic.name));
-        fences.extend(fence::acls(&topic.name, it.fence));
-        fences.insert(fence::of_topic(&topic.name));
-        if it.phase == Phase::Copying
-            && at_source
-                .binary_search(&fence::of_topic(&topic.name))
-                .is_ok()
+        // The list can be older or newer than the metadata, so it must tell by itself which ACLs are a fence.
+        if at_source
+            .binary_search(&fence::of_topic(&topic.name))
+            .is_err()
         {
+            continue;
+        }
+        fences.extend(fence::acls(&topic.name, Fence::OpeningAcl));
+        if it.phase == Phase::Copying && is_calm {
             warnings.push(format!(
                 "the source denies everybody Write on {}; the link takes that ACL for a fence, and does not copy it",
                 topic.name
