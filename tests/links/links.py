@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests links between clusters of real processes. Apache Kafka is the source, where that is possible.
 
-  links.py [--sample] [STORY...]      with --sample: without Java, so Ottla stands in for Kafka, and there is no takeover
+  links.py [--sample] [STORY...]      with --sample: without Java, so Ottla stands in for Kafka, in the quick stories
 """
 
 import argparse
@@ -32,7 +32,7 @@ def main():
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     results = Results("links-sample" if options.sample else "links")
-    for name in options.stories or [it for it in STORIES if it != "takeover" or not options.sample]:
+    for name in options.stories or (["groups", "secured", "failover"] if options.sample else STORIES):
         story, kind = STORIES[name]
         sites = Sites(name, Node if options.sample else kind)
         try:
