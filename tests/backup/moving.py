@@ -17,7 +17,16 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
 import run as clients
-from nodes import LIMIT, OTHER_CLUSTER_ID, Cluster, KafkaNode, Node, expect, ottla, until
+from nodes import (
+    LIMIT,
+    OTHER_CLUSTER_ID,
+    Cluster,
+    KafkaNode,
+    Node,
+    expect,
+    ottla,
+    until,
+)
 from support import jvm
 from support.broker import ROOT, WORK, Results, binary
 from tools import Wrong

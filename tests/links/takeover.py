@@ -10,7 +10,17 @@ from concurrent.futures import ThreadPoolExecutor
 import ledger
 import run as clients
 from nodes import Cluster, expect, until
-from sites import AUTHORIZER, HERE, Member, ecosystem_jars, flows, produce, records, says, stop
+from sites import (
+    AUTHORIZER,
+    HERE,
+    Member,
+    ecosystem_jars,
+    flows,
+    produce,
+    records,
+    says,
+    stop,
+)
 from support import jvm
 
 # The first is promoted without a fault, to measure how long producers wait.

@@ -158,9 +158,7 @@ impl Replica {
 
     fn offset_for(&self, origin: Origin) -> Offset {
         match origin {
-            Origin::Link(base_offset) if !mutant!("link-closes-the-gaps-of-its-source") => {
-                base_offset
-            }
+            Origin::Link(base_offset) => base_offset,
             _ => self.log_end.position(),
         }
     }

@@ -13,7 +13,7 @@ use crate::applications::{self, INPUT, TABLE, TOPICS};
 use crate::board::{Blow, Board, Stage, User};
 use crate::sites::Side;
 
-/// How long the groups get to read the rest. A fetch from a node that has lost power takes long to fail.
+/// How long the groups and the copies get to read the rest. A fetch from a node that has lost power takes long to fail.
 const READING_MS_MAX: u64 = 60_000;
 /// How long they get to finish, and the steward to look at the source.
 const SETTLING_MS: u64 = 8_000;
@@ -71,6 +71,8 @@ pub(crate) async fn run(user: User) {
     }
     if matches!(plan.ending, Ending::Promotion | Ending::Failover) {
         env::race(user.until(has_read_all), user.sleep(READING_MS_MAX)).await;
+    } else if plan.ending == Ending::Loss {
+        user.sleep(READING_MS_MAX / 3).await;
     }
     user.sleep(SETTLING_MS).await;
     user.board.lock().is_done = true;

@@ -182,7 +182,10 @@ fn compare(
             .map_or(at.topic == TABLE, |it| it == value);
         match *offset < end {
             true => holds(if is_own { "LK4" } else { "LK1" }, is_equal, || {
-                format!("the source lacks the record of {at} at {offset}")
+                format!(
+                    "{at} has {value} at {offset}, and its source {:?}; {progress:?}",
+                    source.all.get(offset)
+                )
             })?,
             false => holds("LK4", is_own || at.topic == OUTPUT, || {
                 format!("{at} got a copy at {offset}, after its end at {end}")

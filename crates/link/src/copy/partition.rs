@@ -8,6 +8,7 @@ use std::sync::Arc;
 use broker::links::{Copied, CopyOrder, CopyState};
 use client::consumer::session::Wanted;
 use env::{Either, race};
+use flow::wait::within;
 use metadata::TopicConfig;
 use metadata::links::{Linked, Phase, Progress, SourceEpoch};
 use partition::{Drain, SourceEnd};
@@ -27,6 +28,7 @@ use crate::source::failed;
 
 const RETRY_MS_MIN: i64 = 20;
 const RETRY_MS_MAX: i64 = 1_000;
+const ROUTE_CHECK_MS: i64 = 1_000;
 /// How long a note may take before it is proposed again.
 const NOTE_MS: i64 = 1_000;
 /// How often the metadata learn that a copy is current.
@@ -233,7 +235,7 @@ impl Leader {
             partition_max_bytes: PARTITION_BYTES_MAX,
             ..Default::default()
         };
-        let (reply, fetched) = oneshot::channel();
+        let (reply, mut fetched) = oneshot::channel();
         let want = Want {
             at: self.copy.at.clone(),
             wanted: Wanted {
@@ -243,8 +245,23 @@ impl Leader {
             reply,
         };
         self.copy.shared.fetches.send(route.broker, want);
-        (fetched.await.or(Err(Halt::Again))?)
-            .map_err(|it| self.source_failed("read the partition", it))
+        loop {
+            if let Some(result) = within(&self.copy.site().env, ROUTE_CHECK_MS, &mut fetched).await
+            {
+                return (result.or(Err(Halt::Again))?)
+                    .map_err(|it| self.source_failed("read the partition", it));
+            }
+            // A broker that has lost power sends no error, and its successor leads long before the fetch times out.
+            if self
+                .copy
+                .shared
+                .wire
+                .route(&self.copy.at, self.copy.source_id)
+                != Ok(route)
+            {
+                return Err(Halt::Again);
+            }
+        }
     }
 
     /// The start and the end of the source's log.

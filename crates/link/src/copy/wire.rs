@@ -45,7 +45,7 @@ struct Known {
 }
 
 /// The leader of a partition at the source.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Route {
     pub broker: i32,
     pub leader_epoch: LeaderEpoch,

@@ -7,7 +7,7 @@ use partition::ProducerState;
 use records::{Batch, BatchHeader};
 use storage::batch_meta;
 use tokio::sync::oneshot;
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition};
 
 use crate::message::Reply;
 use crate::state::PartitionState;
@@ -82,8 +82,7 @@ pub(crate) fn refusal<E: Env>(
         return Some(ErrorCode::POLICY_VIOLATION);
     }
     if !registration.linked.as_ref()?.topic.phase.is_switched() {
-        return (!mutant!("link-lets-producers-append-to-a-copy"))
-            .then_some(ErrorCode::NOT_ENOUGH_REPLICAS);
+        return Some(ErrorCode::NOT_ENOUGH_REPLICAS);
     }
     let has_twin = (state.replica.producers()).has_twin(&batch_meta::of_header(header));
     has_twin.then_some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)

@@ -4,7 +4,7 @@ use metadata::links::{Linked, SEALED_BY};
 use metadata::{Image, TopicImage};
 use records::validate::{ProducePolicy, TargetCodec};
 use records::{BatchHeader, TimestampType};
-use types::{ErrorCode, mutant};
+use types::ErrorCode;
 
 use super::checks::Refusal;
 
@@ -25,10 +25,7 @@ pub(super) fn is_forwarded(
         );
         return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, why));
     }
-    let Some(linked) = partition
-        .copy()
-        .filter(|_| !mutant!("link-lets-producers-append-to-a-copy"))
-    else {
+    let Some(linked) = partition.copy() else {
         return Ok(false);
     };
     check(image, linked, batch)?;
