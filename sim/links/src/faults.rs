@@ -40,13 +40,11 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
                 });
             }
             Some(Blow::KillSource) => dead.clone_from(&sites.source),
-            Some(Blow::RestartSourceWithoutPower) => {
-                if sites.world.is_running(sites.source[0]) {
-                    sites.world.lose_power(sites.source[0]);
-                    down.push((now_ms + 200, sites.source[0]));
-                }
+            Some(Blow::RestartSourceWithoutPower) if sites.world.is_running(sites.source[0]) => {
+                sites.world.lose_power(sites.source[0]);
+                down.push((now_ms + 200, sites.source[0]));
             }
-            None => {}
+            Some(Blow::RestartSourceWithoutPower) | None => {}
         }
         if apart {
             each_pair(&sites.source, &sites.target, |from, to| {

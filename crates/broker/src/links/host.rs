@@ -118,7 +118,7 @@ impl<E: Env> LinkHost for Links<E> {
         self.has_authorizer
     }
 
-    fn request_bytes_max(&self) -> usize {
+    fn queued_request_bytes_max(&self) -> usize {
         self.coordinators
             .cluster
             .config

@@ -65,7 +65,7 @@ pub trait LinkHost: Send + Sync {
     fn has_authorizer(&self) -> bool;
 
     /// The memory for the requests of all clients.
-    fn request_bytes_max(&self) -> usize;
+    fn queued_request_bytes_max(&self) -> usize;
 
     fn first_batches(&self) -> &FirstBatches;
 

@@ -101,7 +101,8 @@ impl Forwarder {
                 copy.id.partition,
                 &header,
             );
-        let has_room = wire.forwarding.get() < site.host.request_bytes_max() / MEMORY_DIVISOR;
+        let has_room =
+            wire.forwarding.get() < site.host.queued_request_bytes_max() / MEMORY_DIVISOR;
         let route = wire.route(&copy.at, copy.source_id).ok();
         let Some(route) = route.filter(|_| copy.status.is_current() && has_room && !overtakes)
         else {

@@ -222,9 +222,9 @@ impl Snapshot {
     ) -> impl Iterator<Item = &'a client::TopicPartition> {
         let unreached = self.awaited(image).filter(|(at, end)| {
             let report = find(image, at).and_then(|(id, _)| survey.partitions.get(&id));
-            !report
+            report
                 .zip(*end)
-                .is_some_and(|(report, end)| report.stable_end >= end.0)
+                .is_none_or(|(report, end)| report.stable_end < end.0)
         });
         unreached
             .map(|(at, _)| at)
