@@ -72,8 +72,8 @@ export class Site {
   }
 
   /** Returns the `ready` event, and the process. */
-  async serve(words) {
-    const common = "serve --output=json --data=data -Xottla.http.listener=127.0.0.1:0 -Xottla.disk.reserve.bytes=0";
+  async serve(words, data = "data") {
+    const common = `serve --output=json --data=${data} -Xottla.http.listener=127.0.0.1:0 -Xottla.disk.reserve.bytes=0`;
     const small = "-Xoffsets.topic.num.partitions=3 -Xtransaction.state.log.num.partitions=1 -Xshare.coordinator.state.topic.num.partitions=1";
     const child = this.start(`${common} ${small} ${words}`, "pipe");
     for await (const line of createInterface(child.stdout)) {
