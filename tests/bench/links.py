@@ -30,7 +30,7 @@ def cpu_seconds(process):
 def load(cluster, topic, records, rate):
     """Java's producer with its defaults."""
     words = ["--topic", topic, "--num-records", records, "--record-size", RECORD_BYTES, "--throughput", rate, "--bootstrap-server", cluster.bootstrap]
-    return subprocess.Popen(tools.command("ProducerPerformance", *words), stdout=subprocess.DEVNULL)
+    return subprocess.Popen(tools.command("ProducerPerformance", *words), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 def count(cluster, topic):
@@ -103,7 +103,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--records", type=int, default=3_000_000, help="in the backlog")
     parser.add_argument("--trials", type=int, default=3)
-    parser.add_argument("--seconds", type=int, default=30, help="of the load under which the lag is measured")
+    parser.add_argument("--seconds", type=int, default=30, help="of the load under which the lag is measured; 0 leaves that out")
     parser.add_argument("--rate", type=int, default=20_000, help="its records per second")
     options = parser.parse_args()
     clients.java()
@@ -117,8 +117,9 @@ def main():
         for trial in range(options.trials):
             link, mirror = with_link(sites, options.records), with_mirror(sites, options.records, trial)
             print(f"MB for each CPU second: link {link:.0f}, MirrorMaker {mirror:.0f}, ratio {link / mirror:.2f}", flush=True)
-        lags, held = under_load(sites, options.seconds, options.rate)
-        print(f"lag: median {statistics.median(lags):.0f} ms, p99 {statistics.quantiles(lags, n=100)[-1]:.0f} ms; hold: {held:.0f} ms")
+        if options.seconds:
+            lags, held = under_load(sites, options.seconds, options.rate)
+            print(f"lag: median {statistics.median(lags):.0f} ms, p99 {statistics.quantiles(lags, n=100)[-1]:.0f} ms; hold: {held:.0f} ms")
     finally:
         sites.close()
 

@@ -2,7 +2,7 @@
 
 import { useQuery } from "../api.js";
 import { duration, number } from "../format.js";
-import { Badge, Card, Empty, Facts, Heading, html, Loaded, Notice } from "../parts/basics.js";
+import { Badge, Card, Empty, Figures, Heading, html, Loaded, Notice } from "../parts/basics.js";
 import { numbers, Table } from "../parts/table.js";
 import { link } from "../router.js";
 
@@ -47,15 +47,14 @@ export function Links() {
 /** @param {Link} it */
 function card(it) {
   const facts = {
-    "Source cluster": it.source_cluster,
     "Topics to move": number(it.copies),
     "Groups to move": number(it.held_groups),
     "Age of their offsets": duration(it.offsets_age_ms),
   };
   return html`${it.problems.map((text) => html`<${Notice} tone="bad" title=${`${it.name}: ${text}`} />`)}
     ${it.warnings.map((text) => html`<${Notice} tone="warn" title=${`${it.name}: ${text}`} />`)}
-    <${Card} title=${it.name} tools=${state(it)}>
-      <${Facts} of=${Object.entries(facts)} />
+    <${Figures} of=${Object.entries(facts)} />
+    <${Card} title=${`${it.name}, from the cluster ${it.source_cluster}`} tools=${state(it)}>
       <${Table} label=${`Topics of ${it.name}`} filter=${it.topics.length > 10 && "Filter topics"} columns=${TOPICS} rows=${it.topics}
         id=${(/** @type {Topic} */ row) => row.topic} empty=${html`<${Empty} icon="topics" title="No topic matches" />`} />
       ${it.groups.length > 0 && html`<${Table} label=${`Groups of ${it.name}`} columns=${GROUPS} rows=${it.groups} id=${(/** @type {Group} */ row) => row.group} />`}
