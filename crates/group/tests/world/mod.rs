@@ -319,6 +319,7 @@ fn api_and_version(request: &Request) -> (&'static str, i16) {
         Request::ListGroups(_) => ("ListGroups", 5),
         Request::SampleGroups(_) => ("SampleGroups", 0),
         Request::DeleteTopics(_) => ("DeleteTopics", 0),
+        Request::CopyOffsets(_) => ("CopyOffsets", 0),
     }
 }
 

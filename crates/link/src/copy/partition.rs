@@ -113,7 +113,8 @@ impl Leader {
         let Linked { topic, progress } = self.view().await.linked;
         self.copy.status.commit(Committed {
             state: state.clone(),
-            epoch: progress.epoch,
+            // After a failover, the log reaches offsets at which only the source has a forwarded batch.
+            epoch: (progress.epoch).filter(|_| progress.end.is_none()),
         });
         if topic.phase == Phase::FailingOver && !progress.is_closed {
             self.close_for_failover(&state, progress).await?;

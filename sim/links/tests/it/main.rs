@@ -20,7 +20,8 @@ fn assert_found(bug: &str, invariant: &str, first: u64) {
 
 #[test]
 fn each_ending_keeps_all_invariants() {
-    for seed in [0, 7, 8, 9] {
+    // In the last one, a failover skips the offset of a forwarded batch.
+    for seed in [0, 8, 9, 2067] {
         check(seed).unwrap_or_else(|it| panic!("{it}"));
     }
 }
