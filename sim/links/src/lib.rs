@@ -26,6 +26,8 @@ mod oracles;
 use std::fmt;
 use std::time::Duration;
 
+use metadata::links::Definition;
+
 use self::board::Shared;
 pub use self::plan::{Ending, Plan};
 use self::sites::Sites;
@@ -69,6 +71,9 @@ pub fn check(seed: u64) -> Result<u64, Violation> {
 }
 
 fn run(plan: Plan) -> Verdict<u64> {
+    // The first regular expression of a thread seeds its hasher from the system, which no task may do. The seed
+    // changes no match.
+    drop(Definition::default().with(&["topics=.*".into()]));
     let board = Shared::default();
     let mut sites = Sites::start(plan, &board);
     let user = sites.user(&board);

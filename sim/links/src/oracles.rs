@@ -127,7 +127,10 @@ pub(crate) fn check(plan: &Plan, board: &Board, logs: &Logs) -> Verdict {
         let mut seen = BTreeMap::new();
         for (offset, value) in target.committed.iter().filter(|_| at.topic != OUTPUT) {
             let (sent, first) = (&board.sent[*value], *seen.entry(value).or_insert(offset));
-            holds("LK6", !sent.is_aborted, || {
+            // A source that loses an abort marker commits the record with the next transaction.
+            let is_as_at_source =
+                plan.ending == Ending::Loss && source.committed.get(offset) == Some(value);
+            holds("LK6", !sent.is_aborted || is_as_at_source, || {
                 format!("{at} shows an aborted record at {offset}")
             })?;
             holds(
