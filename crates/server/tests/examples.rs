@@ -70,6 +70,17 @@ const BUCKET: &str = "
 ottla topic create events -c remote.storage.enable=true
 until ottla objects verify file://$PWD/bucket; do sleep 0.2; done";
 
+/// Fills the source of a link. Unless the example creates the link `$LINK`, this does.
+const LINKED: &str = r#"
+ottla topic create orders payments -b $SOURCE
+ottla group seek flink-billing --to 0 --topic orders --yes -b $SOURCE
+mkdir links
+case $EXAMPLE in
+    *create*--source*) ;;
+    *create*) echo "bootstrap.servers=$SOURCE" > links/$LINK.properties ;;
+    *) ottla link create $LINK --source $SOURCE --topics '.*'; ottla link status $LINK --wait ;;
+esac"#;
+
 enum Need {
     /// Another text in the place of a part of the example: a path or port that a test cannot use.
     Instead(&'static str, &'static str),
@@ -202,6 +213,12 @@ const NEEDS: &[(&str, Need)] = &[
             "export schemas.json; ottla schema import --schemas $EMPTY_REGISTRY",
         ),
     ),
+    ("kafka-1:9092", Instead("kafka-1:9092", "$SOURCE")),
+    ("link failover", Instead("--all", "--all --force")),
+    (
+        "link delete old",
+        Instead("ottla", "ottla link promote old --all && ottla"),
+    ),
     // These scripts are for other shells.
     ("completions zsh", Instead("source <", "cat <")),
     ("completions fish", Instead("| source", "| cat")),
@@ -307,6 +324,24 @@ fn three_nodes() -> Node {
     nodes
 }
 
+/// An empty node with a bucket, and the source for its link.
+fn linked_nodes(example: &str) -> (Node, Node) {
+    let (source, dir) = (Node::start_with(small), TempDir::new());
+    let (bucket, links) = (dir.join("bucket"), dir.join("links"));
+    let node = Node::start_in(dir, |command| {
+        small(command);
+        command.arg(format!("-Xottla.objects.url=file://{}", bucket.display()));
+        command.arg(format!("-Xottla.links.dir={}", links.display()));
+    });
+    let mut prepare = shell(LINKED, node.dir.path());
+    prepare.env("OTTLA_BOOTSTRAP", &node.bootstrap);
+    prepare.env("SOURCE", &source.bootstrap);
+    prepare.env("LINK", example.split(' ').nth(3).unwrap_or("old"));
+    prepare.env("EXAMPLE", example);
+    succeed(prepare);
+    (node, source)
+}
+
 /// What is wrong with an example.
 fn try_example(example: &Example, template: &Path) -> Result<(), String> {
     let mut text = example.text.clone();
@@ -325,7 +360,12 @@ fn try_example(example: &Example, template: &Path) -> Result<(), String> {
     let copy = shell(&format!("cp -r {}/. .", template.display()), dir.path());
     succeed(copy);
     let mut command = shell(&text, dir.path());
+    let (linked, source) = (example.text.starts_with("ottla link "))
+        .then(|| linked_nodes(&example.text))
+        .unzip();
+    command.envs(source.iter().map(|it| ("SOURCE", &it.bootstrap)));
     let (node, _dir) = match example.needs_node || text.contains("--join") {
+        true if linked.is_some() => (linked, Some(dir)),
         true if text.starts_with("ottla cluster") => (Some(three_nodes()), Some(dir)),
         true if text.contains("schema") => (Some(Node::start_in(dir, with_registry)), None),
         true if ["objects flush", "objects skip", "objects claim"]
