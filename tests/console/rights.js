@@ -159,7 +159,7 @@ export async function rights(site) {
         const { status, text } = await api(`${name}?${query}`, alice);
         if (lists.includes(name)) assert.doesNotMatch(`${status} ${text}`, /^[^2]|salaries|payroll|data/, name);
         else if (name.startsWith("subject")) assert.match(text, /no schema registry/, name);
-        else if (name === "links") assert.equal(text, "[]");
+        else if (name === "links") assert.deepEqual(JSON.parse(text), []);
         else if (name === "connectors") assert.match(text, /no workers of Connect/);
         else assert.ok([403, 404].includes(status), `${name}: ${status} ${text}`);
       }
