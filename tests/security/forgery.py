@@ -25,7 +25,7 @@ def forge(chance, offered):
     """Returns the key, the version, and all that follows the client id."""
     # Another API ends the connection.
     any_api = chance.random() < 0.05
-    schema = chance.choice([it for it in SCHEMAS if it["validVersions"] != "none" and (any_api or it["apiKey"] in offered)])
+    schema = chance.choice([it for it in SCHEMAS if it["validVersions"] != "none" and (any_api or it["apiKey"] in set(offered))])
     version = chance.choice(versions(schema["validVersions"]))
     tags = b"\0" if version in versions(schema["flexibleVersions"]) else b""
     common = {it["name"]: it["fields"] for it in schema.get("commonStructs", [])}
