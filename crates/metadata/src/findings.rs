@@ -7,8 +7,8 @@
 pub const OPEN_LISTENERS: &str = "ottla.security.open.listeners";
 /// The log directories that refuse records for lack of space.
 pub const FULL_LOG_DIRS: &str = "ottla.log.dirs.full";
-/// The replicas that the node knows to be damaged. An item is `TOPIC_ID:PARTITION`, because the user may lack the right
-/// to see the topic's name.
+/// The replicas that the node knows to be damaged, or cannot use. An item is `TOPIC_ID:PARTITION`, because the user may
+/// lack the right to see the topic's name.
 pub const DAMAGED_REPLICAS: &str = "ottla.replicas.damaged";
 /// The version of the program.
 pub const VERSION: &str = "ottla.version";

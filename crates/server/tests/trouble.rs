@@ -285,6 +285,22 @@ fn a_broker_that_stops_while_records_are_read() {
     }
 }
 
+/// A single node stays the leader of the logs that it cannot open.
+#[test]
+fn a_missing_journal_is_no_good_health() {
+    let (_, dir) = with_input(b"a\n").stop();
+    let marker = format!("data/needs-journal.{:032x}", 1);
+    std::fs::write(dir.join(marker), "").unwrap();
+    let node = Node::start_in(dir, |command| {
+        command.stderr(Stdio::null());
+    });
+    let health = node.ask(&["cluster", "health"]).expect(1);
+    assert!(
+        health.contains("unusable logs, and a partition has no other copy in sync: t-0 on node 1"),
+        "{health}"
+    );
+}
+
 /// The error for damaged records names the next step, and that step restores them.
 #[test]
 fn damaged_records_can_be_restored_from_a_copy() {

@@ -112,14 +112,14 @@ pub fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32, String
         _ if replicas.is_empty() => return,
         true => (
             BROKEN,
-            "damaged records, and a partition has no other copy in sync",
-            "check that disk; `ottla log verify DIR` on the node shows the offsets, and \
+            "damaged records or unusable logs, and a partition has no other copy in sync",
+            "check that disk and the node's log; `ottla log verify DIR` on the node shows the offsets, and \
              docs/operating/troubleshooting.md says how to go on",
         ),
         false => (
             DEGRADED,
-            "damaged records",
-            "check that disk; the node copies the records from the leader again",
+            "damaged records or unusable logs",
+            "check that disk and the node's log; the node copies damaged records from the leader again",
         ),
     };
     if health.status != BROKEN {

@@ -65,9 +65,12 @@ pub struct OverruledSetting {
 /// The items of [`DAMAGED_REPLICAS`].
 #[must_use]
 pub fn damaged(replicas: &[(TopicPartition, ReplicaSample)]) -> Vec<String> {
-    let damaged = replicas
-        .iter()
-        .filter(|(_, it)| matches!(it, ReplicaSample::Open(log) if log.is_damaged));
+    let damaged = replicas.iter().filter(|(_, it)| match it {
+        ReplicaSample::Open(log) => log.is_damaged,
+        // An only replica stays the leader, so the metadata do not show this.
+        ReplicaSample::Offline => true,
+        ReplicaSample::Opening => false,
+    });
     let items = damaged.map(|(id, _)| format!("{}:{}", id.topic_id, id.partition.0));
     items.take(DAMAGED_MAX).collect()
 }
