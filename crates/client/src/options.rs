@@ -74,17 +74,21 @@ impl ClientOptions {
 }
 
 /// Parses `host:port,host:port`. IPv6 addresses need brackets if they have a port. The default port
-/// is 9092.
+/// is 9092. As in Kafka's clients, a prefix such as `SASL_SSL://` is allowed, and does not choose the protocol.
 ///
 /// # Errors
 /// [`Error::Invalid`] if there is no address, or a port is not a number from 1 to 65535.
 pub fn parse_bootstrap(text: &str) -> Result<Vec<(String, u16)>> {
+    const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
     let mut addresses = Vec::new();
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
         let bad = || Error::Invalid(format!("`{part}` is not an address of the form host:port"));
-        if part.contains("://") {
-            return Err(bad());
-        }
+        let is_protocol = |name: &str| PROTOCOLS.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let part = match part.split_once("://") {
+            Some((name, rest)) if is_protocol(name) && !rest.contains('/') => rest,
+            Some(_) => return Err(bad()),
+            None => part,
+        };
         let (host, port) = if let Some(rest) = part.strip_prefix('[') {
             let (host, after) = rest.split_once(']').ok_or_else(bad)?;
             match after {
@@ -125,6 +129,11 @@ mod tests {
         let parsed = parse_bootstrap(" a:1, b ,[::1]:7,fe80::1,").unwrap();
         let expected = [("a", 1), ("b", 9092), ("::1", 7), ("fe80::1", 9092)];
         assert_eq!(parsed, expected.map(|(h, p)| (h.to_owned(), p)));
+        assert_eq!(
+            parse_bootstrap("SASL_SSL://a:1,ssl://b").unwrap(),
+            parsed[..2]
+        );
+        assert!(parse_bootstrap("https://a:1").is_err());
         for bad in ["", " , ", ":1", "a:0", "a:x", "a:70000", "[::1", "[::1]x"] {
             assert!(parse_bootstrap(bad).is_err(), "{bad:?}");
         }
