@@ -236,6 +236,19 @@ impl World {
         self.disk(node, "empty-disk", (0, 0), |disk, _| disk.empty());
     }
 
+    /// Takes a snapshot of a node's disk. The returned function puts it back, while no process runs there.
+    ///
+    /// # Panics
+    /// If a process is running on the node.
+    pub fn snapshot_disk(&mut self, node: NodeId) -> impl FnOnce(&mut World) + use<> {
+        assert!(!self.is_running(node), "a snapshot has no open files");
+        let tree = self.disk(node, "snapshot-disk", (0, 0), |disk, _| disk.tree.clone());
+        move |world| {
+            assert!(!world.is_running(node), "a snapshot has no open files");
+            world.disk(node, "restore-disk", (0, 0), |disk, _| disk.replace(tree));
+        }
+    }
+
     /// Moves a directory to the root of the disk for good, as a file system check can. Returns
     /// whether it existed.
     pub fn lose_directory(&mut self, node: NodeId, path: &Path) -> bool {

@@ -14,19 +14,19 @@ pub(crate) type Ino = u64;
 
 pub(crate) const ROOT: Ino = 0;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DirNode {
     pub(crate) visible: BTreeMap<Arc<str>, Ino>,
     pub(crate) durable: BTreeMap<Arc<str>, Ino>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Node {
     File(Box<FileNode>),
     Directory(DirNode),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Inode {
     pub(crate) node: Node,
     /// The number of names that processes see.
@@ -71,7 +71,7 @@ impl DirChange {
 }
 
 /// The directory tree of a disk.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Tree {
     pub(crate) inodes: BTreeMap<Ino, Inode>,
     next: Ino,

@@ -25,11 +25,16 @@ impl DiskState {
 
     /// Deletes everything on the disk.
     pub(crate) fn empty(&mut self) {
-        self.tree = Tree::new();
+        self.faults.strikes.hit_and_tell("damage-emptied");
+        self.replace(Tree::new());
+    }
+
+    /// The disk is replaced by one with these files.
+    pub(crate) fn replace(&mut self, tree: Tree) {
+        self.tree = tree;
         self.faults.latent_sector = LatentSector::default();
         self.faults.stale_read.forget();
         self.recount();
-        self.faults.strikes.hit_and_tell("damage-emptied");
         self.harmed_whole();
     }
 }
