@@ -12,6 +12,7 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
 import run as clients
+from detours import chained, grown, hidden, restored
 from failover import failover
 from nodes import KafkaNode, Node
 from sites import Sites
@@ -21,7 +22,7 @@ from takeover import takeover
 from tools import Wrong
 
 # Each with its source.
-SOURCES = {changes: KafkaNode, groups: KafkaNode, secured: KafkaNode, parts: Node, failover: Node, takeover: KafkaNode}
+SOURCES = dict.fromkeys([changes, groups, secured, restored, grown, hidden, takeover], KafkaNode) | dict.fromkeys([parts, chained, failover], Node)
 STORIES = {it.__name__: (it, kind) for it, kind in SOURCES.items()}
 
 
@@ -32,7 +33,7 @@ def main():
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     results = Results("links-sample" if options.sample else "links")
-    for name in options.stories or (["groups", "secured", "failover"] if options.sample else STORIES):
+    for name in options.stories or (["groups", "secured", "grown", "failover"] if options.sample else STORIES):
         story, kind = STORIES[name]
         sites = Sites(name, Node if options.sample else kind)
         try:

@@ -113,9 +113,12 @@ class Sites:
     def link(self, *options, code=0):
         return self.new.run("link", "create", "old", "--source", self.old.bootstrap, "--topics", ".*", *options, code=code)
 
+    def command(self, *words):
+        """Runs a command in the new cluster, with any exit code."""
+        return subprocess.run([binary(), *words, "-b", self.new.bootstrap], capture_output=True, text=True, timeout=2 * LIMIT, check=False)
+
     def status(self, *options):
-        command = [binary(), "link", "status", "old", "--output", "json", "-b", self.new.bootstrap, "--timeout", f"{LIMIT}s", *options]
-        return json.loads(subprocess.run(command, capture_output=True, timeout=2 * LIMIT, check=False).stdout)
+        return json.loads(self.command("link", "status", "old", "--output", "json", "--timeout", f"{LIMIT}s", *options).stdout)
 
     def reports(self, *parts):
         """Waits until the link has a problem or a warning with these words."""

@@ -87,6 +87,8 @@ rows! {
         is_stopped: bool,
         /// Why it is not copied, and what to do.
         problem: Option<String>,
+        /// Why the source refuses the batches that are forwarded to it.
+        refusal: Option<String>,
     }
 
     /// A group that reads topics of a link.
@@ -336,17 +338,23 @@ fn partition(
         aborted_producers: progress.aborted.iter().map(|it| it.0).collect(),
         is_stopped,
         problem: Some(problem.to_owned()).filter(|it| !it.is_empty()),
+        refusal: (report.map(|it| it.refusal.to_string())).filter(|it| !it.is_empty()),
     }
 }
 
-/// One line for each cause, because thousands of partitions can have the same.
+/// One line for each cause, the worst first, because thousands of partitions can have the same.
 fn problems(topics: &[LinkedTopic]) -> Vec<String> {
     let (mut causes, mut left) = (BTreeMap::<_, Vec<String>>::new(), Vec::new());
     for topic in topics {
         for it in &topic.partitions {
             let name = format!("{}-{}", topic.topic, it.partition);
-            match (&it.problem, it.lag().zip(it.end)) {
-                (Some(why), _) => causes.entry((!it.is_stopped, why)).or_default().push(name),
+            let cause = match (&it.problem, &it.refusal) {
+                (Some(why), _) if it.is_stopped => Some((0, "stopped", why)),
+                (Some(why), _) => Some((1, "not copied", why)),
+                (None, refusal) => refusal.as_ref().map(|why| (2, "not forwarded", why)),
+            };
+            match (cause, it.lag().zip(it.end)) {
+                (Some(cause), _) => causes.entry(cause).or_default().push(name),
                 (None, Some((1.., end))) if topic.state == Phase::Promoted.name() => {
                     left.push(format!("{name} from offset {end}"))
                 }
@@ -354,8 +362,7 @@ fn problems(topics: &[LinkedTopic]) -> Vec<String> {
             }
         }
     }
-    let line = |((is_retried, why), names): ((bool, &String), Vec<String>)| {
-        let state = if is_retried { "not copied" } else { "stopped" };
+    let line = |((_, state, why), names): (_, Vec<String>)| {
         format!(
             "{} ({}) {state}: {why}",
             counted(names.len(), "partition"),

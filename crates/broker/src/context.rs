@@ -71,7 +71,8 @@ impl<E: Env> Context<E> {
             shards: shards.clone(),
             moves: Moves::default(),
         };
-        let links = Links::new(coordinators.clone(), guard.authorizer.is_some());
+        let share = Arc::new(share);
+        let links = Links::new(share.clone(), guard.authorizer.is_some());
         Context {
             links: Arc::new(links),
             env,
@@ -82,7 +83,7 @@ impl<E: Env> Context<E> {
             shards,
             reader,
             coordinators,
-            share: Arc::new(share),
+            share,
             log_dirs: Arc::new(log_dirs),
             telemetry,
             stopping,

@@ -34,5 +34,8 @@ pub trait Sources: Send + Sync {
     ///
     /// # Errors
     /// What is wrong, and what to do. It is shown to operators, so it must have no secret.
-    fn options(&self, link: &str, address: Option<&str>) -> Result<ClientOptions, String>;
+    fn find(&self, link: &str, address: Option<&str>) -> Result<FoundSource, String>;
 }
+
+/// How to connect to a source, and a note for each setting that has no effect on that.
+pub type FoundSource = (ClientOptions, Vec<String>);

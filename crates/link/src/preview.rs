@@ -22,15 +22,13 @@ use crate::steward::{groups, rights};
 const NOTES_MS: i64 = 3_000;
 
 pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Result<Preview, String> {
-    let (image, mut client) = (
-        site.host.image(),
-        source::dial(&site, &name, &definition).await?,
-    );
+    let (mut client, mut notes) = source::dial(&site, &name, &definition).await?;
+    let (image, about_the_file) = (site.host.image(), notes.len());
     let source_cluster_id = source::identify(&mut client, Topics::All).await?;
     if source_cluster_id == image.cluster_id().to_string() {
         return Err("the source has the id of this cluster; check its address, or format this cluster with an id of its own".to_owned());
     }
-    let (selection, mut notes) = (definition.topics(), Vec::new());
+    let selection = definition.topics();
     let mut originals = topics::read(
         &mut client,
         &image,
@@ -39,7 +37,7 @@ pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Resul
         &mut notes,
     )
     .await?;
-    if originals.is_empty() && notes.is_empty() {
+    if originals.is_empty() && notes.len() == about_the_file {
         notes.push("the source shows the link's user no topic that matches; the expression must match whole names".to_owned());
     }
     let mut taken = Vec::new();

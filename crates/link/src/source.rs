@@ -26,6 +26,8 @@ const RENEWAL_MS: i64 = 60_000;
 #[derive(Default)]
 pub(crate) struct Source {
     client: Option<(Client, Mono)>,
+    /// The address in the definition from which the client was made.
+    address: Option<String>,
     /// The brokers of the last response. Those of the address can all be down.
     nodes: Vec<Node>,
 }
@@ -38,14 +40,14 @@ impl Source {
         link: &Link,
         topics: Topics<'_>,
     ) -> Result<&mut Client, String> {
-        let fresh = self
-            .client
-            .take()
-            .filter(|(_, at)| site.ms_since(*at) < RENEWAL_MS);
+        let fresh = self.client.take().filter(|(_, at)| {
+            site.ms_since(*at) < RENEWAL_MS && self.address == link.definition.source
+        });
+        self.address.clone_from(&link.definition.source);
         let (mut client, made_at) = match fresh {
             Some(known) => known,
             None => {
-                let mut client = dial(site, &link.name, &link.definition).await?;
+                let (mut client, _) = dial(site, &link.name, &link.definition).await?;
                 for node in &self.nodes {
                     (client.cluster().metadata_mut())
                         .set_node(node.id, &node.host, node.port, None);
@@ -72,24 +74,22 @@ impl Source {
     }
 }
 
-/// A client that has not connected yet.
+/// A client that has not connected yet, and the notes about its settings.
 pub(crate) async fn dial(
     site: &Site,
     name: &Str,
     definition: &Definition,
-) -> Result<Client, String> {
+) -> Result<(Client, Vec<String>), String> {
     let (sources, link, address) = (
         site.sources.clone(),
         name.clone(),
         definition.source.clone(),
     );
-    let read = move || sources.options(&link, address.as_deref());
-    let options = site.env.spawner().offload("link-source", read).await?;
+    let read = move || sources.find(&link, address.as_deref());
+    let (options, notes) = site.env.spawner().offload("link-source", read).await?;
     let client_id = format!("ottla-link-{name}");
-    Ok(Admin::new(
-        &site.env,
-        options.timeout(TIMEOUT).client_id(client_id),
-    ))
+    let options = options.timeout(TIMEOUT).client_id(client_id);
+    Ok((Admin::new(&site.env, options), notes))
 }
 
 /// Reads the metadata of `topics`, and returns the id of the cluster.
@@ -101,9 +101,7 @@ pub(crate) async fn identify(client: &mut Client, topics: Topics<'_>) -> Result<
         .version::<FetchRequest>(FETCH_VERSION_MIN, i16::MAX)
         .is_err()
     {
-        return Err(
-            "the source is older than Kafka 3.1, or this is the address of a controller".to_owned(),
-        );
+        return Err("the source is older than Kafka 3.1; move it with MirrorMaker 2".to_owned());
     }
     cluster
         .refresh(topics, deadline)
@@ -119,6 +117,7 @@ fn unreachable(error: Error) -> String {
         Error::Denied { .. } | Error::Protocol { .. } | Error::Closed { .. } => {
             "check the security settings in the link's client file"
         }
+        Error::Unsupported { .. } => "name brokers of Kafka 3.1 or later, and no controllers",
         _ => "check that it runs, and its address",
     };
     format!("the source cannot be reached: {error}; {next}")
@@ -131,6 +130,9 @@ pub(crate) fn failed(what: &str) -> impl Fn(Error) -> String {
         .is_some_and(|it| it.name().ends_with("AUTHORIZATION_FAILED"))
     {
         true => format!("the link may not {what} at the source; give its user that permission"),
+        false if matches!(error, Error::Io { sent: false, .. }) => format!(
+            "the link cannot {what} at the source: {error}; check that this broker runs, and that each node can reach the source's advertised.listeners"
+        ),
         false => format!("the link cannot {what} at the source: {error}"),
     }
 }

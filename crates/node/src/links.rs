@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use admin::connect::target::{BOOTSTRAP_KEY, ClientFile, shown_key};
 use client::ClientOptions;
+use link::FoundSource;
 
 const DIR_KEY: &str = "ottla.links.dir";
 
@@ -24,7 +25,7 @@ impl ClientFiles {
         }
     }
 
-    fn read(&self, path: &Path) -> Result<ClientOptions, String> {
+    fn read(&self, path: &Path) -> Result<FoundSource, String> {
         let file = ClientFile::read(path).map_err(|it| format!("{it:#}"))?;
         let origin = &file.origin;
         let address = file
@@ -35,22 +36,22 @@ impl ClientFiles {
             .map_err(|it| format!("{BOOTSTRAP_KEY} in {origin}: {it}"))?;
         let (security, ignored) = file.security().map_err(|it| format!("{it:#}"))?;
         options.security = security;
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        for key in ignored {
+        let notes = Vec::from_iter(ignored.into_iter().map(|key| {
             let key = shown_key(key, &file.settings[key]);
-            let warning = format!(
+            format!(
                 "{key} in {origin} is ignored: only {BOOTSTRAP_KEY} and security settings count"
-            );
-            if warned.insert(warning.clone()) {
-                tracing::warn!(event = "link_warning", "{warning}");
-            }
+            )
+        }));
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        for note in notes.iter().filter(|it| warned.insert((*it).clone())) {
+            tracing::warn!(event = "link_warning", "{note}");
         }
-        Ok(options)
+        Ok((options, notes))
     }
 }
 
 impl link::Sources for ClientFiles {
-    fn options(&self, link: &str, address: Option<&str>) -> Result<ClientOptions, String> {
+    fn find(&self, link: &str, address: Option<&str>) -> Result<FoundSource, String> {
         let path = self
             .dir
             .as_ref()
@@ -65,7 +66,8 @@ impl link::Sources for ClientFiles {
                 file.display()
             )),
             (None, Some(address), _) => {
-                ClientOptions::new(address).map_err(|it| format!("--source: {it}"))
+                let options = ClientOptions::new(address).map_err(|it| format!("--source: {it}"));
+                Ok((options?, Vec::new()))
             }
             (None, None, Some(path)) => Err(format!(
                 "a node lacks the client file {}; create it on each node, or give the link --source",

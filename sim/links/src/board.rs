@@ -44,6 +44,8 @@ pub(crate) enum Blow {
     JoinSites,
     KillSource,
     RestartSourceWithoutPower,
+    SnapshotSource,
+    RestoreSource,
 }
 
 /// What has become of a record. Each has a value of its own.

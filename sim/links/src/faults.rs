@@ -19,7 +19,7 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
     let mut rng = sites.world.stream("faults", 0);
     let mut below = |bound: u64| rng.next_u64() % bound;
     let (mut apart, mut dead, mut down) = (false, Vec::new(), Vec::new());
-    let (mut next_ms, rest_ms) = (4_000, 1_000 << below(4));
+    let (mut next_ms, rest_ms, mut snapshot) = (4_000, 1_000 << below(4), None);
     for now_ms in (0..STORM_MS_MAX).step_by(STEP_MS as usize) {
         sites.run_for(Duration::from_millis(STEP_MS))?;
         let mut board = board.lock();
@@ -40,11 +40,23 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
                 });
             }
             Some(Blow::KillSource) => dead.clone_from(&sites.source),
-            Some(Blow::RestartSourceWithoutPower) if sites.world.is_running(sites.source[0]) => {
-                sites.world.lose_power(sites.source[0]);
-                down.push((now_ms + 200, sites.source[0]));
+            Some(Blow::RestartSourceWithoutPower | Blow::SnapshotSource | Blow::RestoreSource) => {
+                let (world, node) = (&mut sites.world, sites.source[0]);
+                if world.is_running(node) {
+                    // After a kill, the clients are back at once.
+                    match sites.plan.is_restored {
+                        true => world.kill(node),
+                        false => world.lose_power(node),
+                    }
+                    down.push((now_ms + 200, node));
+                }
+                if blow == Some(Blow::SnapshotSource) {
+                    snapshot = Some(world.snapshot_disk(node));
+                } else if let Some(restore) = snapshot.take() {
+                    restore(world);
+                }
             }
-            Some(Blow::RestartSourceWithoutPower) | None => {}
+            None => {}
         }
         if apart {
             each_pair(&sites.source, &sites.target, |from, to| {
@@ -61,7 +73,9 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
                 sites.world.lose_power(*node);
             }
         }
-        if now_ms >= next_ms && sites.plan.ending != Ending::Deletion {
+        // The end of another cut would join the sites for a moment.
+        let is_calm = sites.plan.ending == Ending::Deletion || sites.plan.is_restored && apart;
+        if now_ms >= next_ms && !is_calm {
             let ms = 50 + (below(1_000) << below(4));
             down.extend(strike(sites, ms, &mut below).map(|it| (now_ms + ms, it)));
             next_ms = now_ms + ms + below(rest_ms);
@@ -72,7 +86,7 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
 
 /// Returns the node that it has stopped.
 fn strike(sites: &mut Sites, ms: u64, below: &mut impl FnMut(u64) -> u64) -> Option<NodeId> {
-    let (own, other) = match sites.plan.spares_source || below(2) == 0 {
+    let (own, other) = match sites.plan.spares_source || sites.plan.is_restored || below(2) == 0 {
         true => (&sites.target, &sites.source),
         false => (&sites.source, &sites.target),
     };

@@ -50,6 +50,14 @@ pub(crate) async fn run(user: User) {
     match plan.ending {
         Ending::Promotion => user.promote(&mut below).await,
         Ending::Failover => user.fail_over(&mut below).await,
+        Ending::Loss if plan.is_restored => {
+            user.strike(Blow::SnapshotSource).await;
+            user.sleep(1_500 + below(1_500)).await;
+            user.strike(Blow::CutSites).await;
+            user.strike(Blow::RestoreSource).await;
+            user.sleep(6_000 + below(14_000)).await;
+            user.strike(Blow::JoinSites).await;
+        }
         Ending::Loss => {
             user.strike(Blow::RestartSourceWithoutPower).await;
             user.sleep(below(5_000)).await;

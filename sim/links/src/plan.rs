@@ -27,6 +27,8 @@ pub struct Plan {
     pub has_stragglers: bool,
     /// Then no member of a group loses its session there.
     pub spares_source: bool,
+    /// The source loses its records by going back to a snapshot, so it uses its leader epochs again.
+    pub is_restored: bool,
 }
 
 impl Plan {
@@ -53,6 +55,7 @@ impl Plan {
             forwards: !one_in(3) && matches!(ending, Ending::Promotion | Ending::Failover),
             has_stragglers: one_in(2),
             spares_source: one_in(4),
+            is_restored: one_in(2) && ending == Ending::Loss,
         }
     }
 }

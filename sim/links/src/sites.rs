@@ -235,8 +235,9 @@ async fn run(env: SimEnv, config: BrokerConfig, plan: Plan, side: Side, board: S
 struct Addresses;
 
 impl link::Sources for Addresses {
-    fn options(&self, _: &str, address: Option<&str>) -> Result<ClientOptions, String> {
-        ClientOptions::new(address.unwrap_or_default()).map_err(|it| it.to_string())
+    fn find(&self, _: &str, address: Option<&str>) -> Result<link::FoundSource, String> {
+        let options = ClientOptions::new(address.unwrap_or_default());
+        Ok((options.map_err(|it| it.to_string())?, Vec::new()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The node as a [`LinkHost`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use env::{Clock, Env, watch};
 use futures_util::future::BoxFuture;
@@ -13,12 +13,15 @@ use protocol::{
     OttlaApplyLinkRequest, OttlaApplyLinkResponse, OttlaDescribeLinksRequest,
     OttlaDescribeLinksResponse, OttlaNoteLinkRequest, OttlaNoteLinkResponse, Request, Str,
 };
-use shard::{CopyOrder, FirstBatches, Produce, ShardMessage};
-use types::{BrokerId, ErrorCode, Mono, TopicPartition};
+use records::BatchHeader;
+use shard::{CopyOrder, FirstBatches, Isolation, Produce, ShardMessage, Unsynced};
+use types::{BrokerId, ErrorCode, Mono, Offset, TopicPartition};
 
 use super::LinkHost;
 use crate::cluster::auto_create;
 use crate::coordinators::{Coordinators, partition_of};
+use crate::share::log::{Found, Log};
+use crate::share::services::ShareServices;
 
 /// How long another broker may take for a report.
 const PEER_MS: i64 = 2_000;
@@ -27,6 +30,7 @@ const WAITING_MS: i64 = 15_000;
 
 pub(crate) struct Links<E: Env> {
     pub(super) coordinators: Arc<Coordinators<E>>,
+    reads: Arc<ShareServices<E>>,
     has_authorizer: bool,
     peers: Peers<E>,
     /// When a member last tried to join each held group.
@@ -34,11 +38,13 @@ pub(crate) struct Links<E: Env> {
 }
 
 impl<E: Env> Links<E> {
-    pub fn new(coordinators: Arc<Coordinators<E>>, has_authorizer: bool) -> Links<E> {
+    pub fn new(reads: Arc<ShareServices<E>>, has_authorizer: bool) -> Links<E> {
+        let coordinators = reads.coordinators.clone();
         let dialer = &coordinators.cluster.config.security.to_brokers;
         Links {
             peers: Peers::new(coordinators.env.clone(), dialer, PEER_MS),
             coordinators,
+            reads,
             has_authorizer,
             waiting: Mutex::default(),
         }
@@ -135,6 +141,21 @@ impl<E: Env> LinkHost for Links<E> {
             let shard = self.coordinators.shards.queue_of(&order.partition);
             // If the shard has stopped, the order is dropped with its reply.
             let _ = shard.send(ShardMessage::Copy(Box::new(order))).await;
+        })
+    }
+
+    fn batch_at(&self, id: TopicPartition, offset: Offset) -> BoxFuture<'_, Option<BatchHeader>> {
+        Box::pin(async move {
+            let log = Log {
+                services: &self.reads,
+                partition: id,
+                isolation: Isolation::Uncommitted,
+                leader_epoch: None,
+            };
+            match log.read(offset, 1, Weak::new(), Unsynced::Wait).await {
+                Ok(Found::Batches(chunks, _)) => BatchHeader::parse(&chunks.concat()).ok(),
+                _ => None,
+            }
         })
     }
 

@@ -22,8 +22,9 @@ use protocol::{
     OttlaApplyLinkRequest, OttlaApplyLinkResponse, OttlaDescribeLinksResponse,
     OttlaNoteLinkRequest, OttlaNoteLinkResponse, Str,
 };
+use records::BatchHeader;
 pub use shard::{Copied, CopyOrder, CopyState, FirstBatches, Produce, Produced};
-use types::{BrokerId, ErrorCode, TopicPartition};
+use types::{BrokerId, ErrorCode, Offset, TopicPartition};
 
 pub(crate) use self::host::Links;
 
@@ -71,6 +72,9 @@ pub trait LinkHost: Send + Sync {
 
     /// Hands the order to the shard of its partition.
     fn copy(&self, order: CopyOrder) -> BoxFuture<'_, ()>;
+
+    /// The header of the first committed batch from `offset` on, if this node leads the partition and can read it.
+    fn batch_at(&self, id: TopicPartition, offset: Offset) -> BoxFuture<'_, Option<BatchHeader>>;
 
     /// The partition of `__consumer_offsets` for a group. It creates that topic if it is missing.
     fn coordinator(&self, group: Str) -> BoxFuture<'_, Result<TopicPartition, ErrorCode>>;

@@ -1,4 +1,4 @@
-//! Reads the log of a share partition through its shard, as a consumer's fetch does.
+//! Reads a log through its shard, as a consumer's fetch does. Share partitions and links do that.
 
 use std::sync::Weak;
 
@@ -22,7 +22,7 @@ const LASTING_ERROR_MS: i64 = 100;
 /// The size of a read, unless its first batch is larger.
 pub(super) const READ_BYTES: usize = 1 << 20;
 
-pub(super) struct Log<'a, E: Env> {
+pub(crate) struct Log<'a, E: Env> {
     pub services: &'a ShareServices<E>,
     pub partition: TopicPartition,
     pub isolation: Isolation,
@@ -30,7 +30,7 @@ pub(super) struct Log<'a, E: Env> {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-pub(super) enum Found {
+pub(crate) enum Found {
     Batches(Vec<Bytes>, Vec<AbortedTransaction>),
     /// The offset is deleted. The log starts here.
     LogStart(Offset),

@@ -19,7 +19,7 @@ pub(crate) mod services;
 pub(crate) mod settings;
 
 pub(crate) mod dead_letters;
-mod log;
+pub(crate) mod log;
 
 pub(crate) mod group_work;
 pub(crate) mod state;

@@ -9,6 +9,7 @@ use admin::output::{self, Cell as _, Output, printable, table};
 use admin::progress::StatusLine;
 use anyhow::Result;
 use clap::Args;
+use env::{Clock, Env};
 
 use super::Session;
 
@@ -21,7 +22,7 @@ pub(super) struct List {}
 
 /// Show how far a link is, and what remains to be moved.
 ///
-/// The exit code is 1 if a partition is not copied, or the source has taken records after a promotion.
+/// The exit code is 1 if a partition is not copied or not forwarded, or the source has taken records after a promotion.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -31,7 +32,8 @@ Examples:
 pub(super) struct Status {
     /// The link.
     name: String,
-    /// First wait until all copies and offsets have caught up, or a partition has stopped.
+    /// First wait until all copies and offsets have caught up. It gives up if a partition has stopped, or if
+    /// one obstacle remains for --timeout.
     #[arg(long)]
     wait: bool,
 }
@@ -43,15 +45,22 @@ pub(super) async fn list(session: &mut Session<'_>) -> Result<Exit> {
 }
 
 pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<Exit> {
-    let mut line = StatusLine::new();
+    let cluster = session.admin.cluster();
+    let (clock, patience) = (cluster.env().clock().clone(), cluster.options().timeout);
+    let (mut line, mut known) = (StatusLine::new(), (None, clock.mono()));
     let is_over = |survey: &Survey| {
         survey.link(&args.name).ok().is_none_or(|link| {
             let status = survey.status(link);
-            let trouble = status.problems.iter().chain(&status.warnings).next();
-            line.show(|| {
-                printable(trouble.unwrap_or(&format!("{} offsets to copy", status.lag.cell())))
-            });
-            has_settled(&status)
+            let obstacle = obstacle(&status).cloned();
+            let lag = format!("{} offsets to copy", status.lag.cell());
+            line.show(|| printable(obstacle.as_ref().unwrap_or(&lag)));
+            if obstacle.is_none() || obstacle != known.0 {
+                known = (obstacle, clock.mono());
+            }
+            let mut partitions = status.topics.iter().flat_map(|it| &it.partitions);
+            has_caught_up(&status)
+                || partitions.any(|it| it.is_stopped)
+                || clock.mono().since(known.1) > patience
         })
     };
     let survey = match args.wait {
@@ -61,21 +70,25 @@ pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<E
     drop(line);
     let status = survey.status(survey.link(&args.name)?);
     output::value(session.output, &status, &text(session.output, &status))?;
-    Ok(if status.problems.is_empty() {
-        Exit::Ok
-    } else {
-        Exit::Failed
+    let has_given_up = args.wait && !has_caught_up(&status);
+    Ok(match status.problems.is_empty() && !has_given_up {
+        true => Exit::Ok,
+        false => Exit::Failed,
     })
 }
 
-fn has_settled(status: &LinkStatus) -> bool {
-    let mut partitions = status.topics.iter().flat_map(|it| &it.partitions);
-    partitions.any(|it| it.is_stopped)
-        || status.has_groups()
-            && status
-                .topics
-                .iter()
-                .all(|it| it.is_switched() || it.is_current())
+fn has_all_records(status: &LinkStatus) -> bool {
+    (status.topics.iter()).all(|it| it.is_switched() || it.is_current())
+}
+
+fn has_caught_up(status: &LinkStatus) -> bool {
+    has_all_records(status) && status.has_groups()
+}
+
+/// A warning can be harmless. It counts when only the offsets of groups are missing.
+fn obstacle(status: &LinkStatus) -> Option<&String> {
+    let warning = status.warnings.first().filter(|_| has_all_records(status));
+    status.problems.first().or(warning)
 }
 
 fn text(output: Output, status: &LinkStatus) -> String {

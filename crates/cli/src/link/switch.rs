@@ -8,7 +8,7 @@ use std::time::Duration;
 use admin::completion;
 use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
-use admin::link::{LinkStatus, LinkedTopic, Survey};
+use admin::link::{CURRENT_MS, LinkStatus, LinkedTopic, Survey};
 use admin::output::{self, printable, some, table, tell};
 use anyhow::Result;
 use clap::Args;
@@ -42,7 +42,8 @@ pub(super) struct Promote {
     /// The source has allow.everyone.if.no.acl.found=true: keep fenced topics readable for everyone.
     #[arg(long, conflicts_with = "unfenced")]
     allow_everyone: bool,
-    /// Go on although producers write to the source itself, or groups cannot be read there.
+    /// Go on although producers write to the source itself, groups would lack their offsets, or another link has
+    /// taken a topic over.
     #[arg(long)]
     force: bool,
 }
@@ -243,7 +244,7 @@ pub(super) async fn failover(session: &mut Session<'_>, args: &Failover) -> Resu
         let next = "`ottla link promote` loses nothing; --unfenced leaves the source alone, as in a rehearsal; --force fences it";
         return Err(Failure::new(
             Exit::Precondition,
-            "the source responds, and the link copies from it",
+            format!("the source responds, or did so less than {CURRENT_MS} ms ago"),
         )
         .next(next)
         .into());

@@ -41,10 +41,16 @@ impl CopyOffsets {
         if !item.is_some_and(|(owner, state)| owner == link && step.is_allowed_in(state)) {
             return Err(ErrorCode::INVALID_UPDATE_VERSION);
         }
-        if has_members == Some(true) || core.is_share_group(&group_id) {
-            return Err(ErrorCode::NON_EMPTY_GROUP);
+        let (stored, is_share_group) = (core.groups.get(&group_id), core.is_share_group(&group_id));
+        match step {
+            // A group that was deleted here stays deleted.
+            GroupStep::Complete if stored.is_none() || is_share_group => return Ok(()),
+            GroupStep::Complete => {}
+            _ if has_members == Some(true) || is_share_group => {
+                return Err(ErrorCode::NON_EMPTY_GROUP);
+            }
+            _ => {}
         }
-        let stored = core.groups.get(&group_id);
         for topic in &mut request.topics {
             topic.partitions.retain(|new| {
                 let old = stored.and_then(|it| it.offsets.get(&topic.name, new.partition_index));
@@ -55,6 +61,7 @@ impl CopyOffsets {
                                 || Some(&old.metadata) != new.committed_metadata.as_ref()
                         }
                         GroupStep::Finish => !mutant!("link-moves-a-group-with-old-offsets"),
+                        GroupStep::Complete => false,
                         _ => old.offset.0 < new.committed_offset,
                     })
             });

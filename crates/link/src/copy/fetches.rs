@@ -14,6 +14,7 @@ use super::wire::{Held, Line};
 use crate::source::FETCH_VERSION_MIN;
 
 const RESPONSE_BYTES_MAX: u64 = 8 << 20;
+/// What a copy gets of a response while many lag.
 pub(super) const PARTITION_BYTES_MAX: i32 = 2 << 20;
 /// A link fetches nothing while it has so much that is not committed.
 const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
@@ -37,6 +38,10 @@ pub(super) struct Fetched {
     /// The source had no more than this at `asked_at`.
     pub high_watermark: Option<NextOffset>,
     pub asked_at: Mono,
+    /// The number of the connection.
+    pub connection: u64,
+    /// No partition has got records.
+    pub is_response_empty: bool,
     pub held: Held,
 }
 
@@ -126,15 +131,30 @@ impl Lane {
             .throttle
     }
 
+    /// The copies that lag share the response, so that a single one is fast from far away, too.
+    fn wanted(&self) -> BTreeMap<TopicPartition, Wanted> {
+        let lags = |want: &Want| {
+            let position = NextOffset(want.wanted.partition.fetch_offset);
+            self.high_watermarks.get(&want.at) > Some(&position)
+        };
+        let wants = || self.wants.values().map(|(want, _)| want);
+        let lagging = wants().filter(|it| lags(it)).count();
+        let share = (RESPONSE_BYTES_MAX / lagging.max(1) as u64) as i32;
+        let wanted = wants().map(|want| {
+            let mut wanted = want.wanted.clone();
+            if share > PARTITION_BYTES_MAX && lags(want) {
+                wanted.partition.partition_max_bytes = share;
+            }
+            (want.at.clone(), wanted)
+        });
+        wanted.collect()
+    }
+
     /// `None` if the session must start again.
     async fn fetch(&mut self) -> client::Result<Option<FetchResponse>> {
         let connection = self.line.connection().await?;
         let version = connection.version::<FetchRequest>(FETCH_VERSION_MIN, i16::MAX)?;
-        let wanted = self
-            .wants
-            .iter()
-            .map(|(at, (want, _))| (at.clone(), want.wanted.clone()));
-        let mut part = self.session.next_request(wanted.collect(), true);
+        let mut part = self.session.next_request(self.wanted(), true);
         // Without a session, the first partitions would fill every response.
         self.fetches += 1;
         rotate(&mut part.topics, self.fetches);
@@ -218,6 +238,8 @@ impl Lane {
                 data,
                 high_watermark: self.high_watermarks.get(&at).copied(),
                 asked_at,
+                connection: self.line.number,
+                is_response_empty: bytes == 0,
             };
             let _ = want.reply.send(Ok(fetched));
             self.busy += 1;

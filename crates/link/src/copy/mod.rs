@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `partition` | the task of one copy |
 //! | `batches` | checks the batches of the source, and makes those that fill a gap |
+//! | `seam` | compares the last batch of a copy with the source's |
 //! | `closing` | how a copy ends, in a promotion and in a failover |
 //! | `forward` | the batches that producers send to a copy |
 //! | `status` | how far a copy is |
@@ -15,6 +16,7 @@ mod partition;
 mod batches;
 mod closing;
 mod forward;
+mod seam;
 mod status;
 
 mod wire;

@@ -21,6 +21,7 @@ use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, mutant};
 
 use super::ends::Question;
 use super::fetches::{Fetched, PARTITION_BYTES_MAX, Want};
+use super::seam::Seam;
 use super::status::Committed;
 use super::wire::{Held, Route};
 use super::{Copy, batches};
@@ -60,6 +61,7 @@ pub(super) struct View {
 /// The end of the log, while the task runs without a problem.
 pub(super) struct Cursor {
     pub state: CopyState,
+    seam: Seam,
     has_appended: bool,
     /// The source's log start, if that is after the end of the copy.
     skips_to: Option<Offset>,
@@ -134,6 +136,7 @@ impl Leader {
         // Two responses can wait for their commit while the third is fetched.
         let (uncommitted, commits) = mpsc::channel(1);
         let cursor = Cursor {
+            seam: (self.seam(state.log_end, progress.epoch_before(state.log_end))).await,
             state,
             has_appended: false,
             skips_to: None,
@@ -181,6 +184,9 @@ impl Leader {
                 .route(&self.copy.at, self.copy.source_id)
                 .map_err(Halt::Problem)?;
             let mut fetched = self.fetch(&cursor, &view, route).await?;
+            if !cursor.seam.admits(&fetched)? {
+                continue;
+            }
             let (end, data) = (
                 cursor.state.log_end,
                 fetched.data.take().unwrap_or_default(),
@@ -218,11 +224,11 @@ impl Leader {
 
     async fn fetch(&self, cursor: &Cursor, view: &View, route: Route) -> Result<Fetched, Halt> {
         let end = cursor.state.log_end;
-        let last_epoch =
-            match cursor.skips_to.is_some() || mutant!("link-fetches-without-the-last-epoch") {
-                true => LeaderEpoch::NONE,
-                false => view.linked.progress.epoch_before(end),
-            };
+        let last_epoch = match cursor.skips_to.is_some() || mutant!("link-never-compares-the-logs")
+        {
+            true => LeaderEpoch::NONE,
+            false => view.linked.progress.epoch_before(end),
+        };
         if route.leader_epoch < last_epoch {
             self.copy.shared.wire.doubt_routes();
             let why = "the source has an older leader epoch than the copy; if it was restored, fail the topic over or delete it";
@@ -231,7 +237,7 @@ impl Leader {
         let partition = FetchPartition {
             partition: self.copy.at.partition,
             current_leader_epoch: route.leader_epoch.0,
-            fetch_offset: cursor.skips_to.unwrap_or(end.position()).0,
+            fetch_offset: cursor.skips_to.unwrap_or(cursor.seam.fetch_offset(end)).0,
             last_fetched_epoch: last_epoch.0,
             partition_max_bytes: PARTITION_BYTES_MAX,
             ..Default::default()

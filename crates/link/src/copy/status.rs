@@ -170,6 +170,8 @@ impl Status {
             .as_ref()
             .filter(|(_, since)| ms_between(*since, now) >= PASSING_MS);
         let refusal = inner.refusal.as_ref().filter(|(_, at)| is_recent(*at));
+        let [problem, refusal] =
+            [problem, refusal].map(|it| it.map(|(why, _)| why.into()).unwrap_or_default());
         PartitionReport {
             topic_id: id.topic_id,
             partition: id.partition.0,
@@ -181,10 +183,8 @@ impl Status {
             behind_ms: behind_ms.unwrap_or(-1),
             quiet_ms: ms_between(inner.quiet_since, now),
             has_direct_producers: inner.direct_at.is_some_and(is_recent),
-            problem: problem
-                .or(refusal)
-                .map(|(why, _)| why.into())
-                .unwrap_or_default(),
+            problem,
+            refusal,
         }
     }
 }

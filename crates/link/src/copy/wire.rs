@@ -3,7 +3,7 @@
 //! A lane is a task with one connection. It joins the requests of many copies into one.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use client::{ClientOptions, Error, Metadata, Topics};
@@ -29,6 +29,7 @@ pub(super) struct Wire {
     pub site: Site,
     known: Mutex<Known>,
     wants_metadata: Notify,
+    connections: AtomicU64,
     pub throttle: Throttle,
     pub copied_bytes: Bytes,
     pub forwarded_bytes: Bytes,
@@ -86,6 +87,7 @@ impl Wire {
             site: site.clone(),
             known: Mutex::default(),
             wants_metadata: Notify::new(),
+            connections: AtomicU64::new(0),
             throttle: Throttle::default(),
             copied_bytes: Bytes::default(),
             forwarded_bytes: Bytes::default(),
@@ -209,6 +211,7 @@ impl<Q> Lanes<Q> {
                 wire: self.wire.clone(),
                 broker,
                 connection: None,
+                number: 0,
             };
             (
                 queue,
@@ -225,6 +228,8 @@ pub(super) struct Line {
     pub wire: Arc<Wire>,
     broker: i32,
     connection: Option<Connection>,
+    /// No other connection of the link has it.
+    pub number: u64,
 }
 
 impl Line {
@@ -248,6 +253,7 @@ impl Line {
             self.deadline(),
         );
         let connection = connect.await?;
+        self.number = self.wire.connections.fetch_add(1, Ordering::Relaxed);
         Ok(self.connection.insert(connection).clone())
     }
 

@@ -13,8 +13,8 @@ use types::{ErrorCode, Offset};
 
 use super::offsets::{self, Snapshot};
 use super::survey::{apply_to_groups, survey};
-use super::{Job, Round, moves, topic_names};
-use crate::site::{Site, lock, some};
+use super::{Desk, Job, Objections, Round, moves, topic_names};
+use crate::site::{lock, some};
 use crate::source::{Client, failed};
 
 /// The most groups in one request to the source.
@@ -69,7 +69,9 @@ impl Groups {
             .await?;
         let starts = offsets::read_starts(client, image, link).await;
         let (groups, failure) = read(client, image, link).await;
-        let has_all = hold(site, image, link, &groups, warnings).await? && failure.is_none();
+        let has_all = hold(desk, image, link, &groups, warnings).await?
+            & offsets::complete(site, image, link, &groups).await
+            && failure.is_none();
         {
             let mut board = lock(&desk.board);
             board.groups_at = has_all.then_some(began).or(board.groups_at);
@@ -116,17 +118,20 @@ impl Groups {
 
 /// Returns whether each group that is not in use here is held.
 async fn hold(
-    site: &Site,
+    desk: &Desk,
     image: &Image,
     link: &Link,
     groups: &BTreeMap<Str, SourceGroup>,
     warnings: &mut Vec<String>,
 ) -> Result<bool, String> {
-    let (mut new, mut taken) = (Vec::new(), Vec::new());
+    let (site, mut new, mut taken) = (&desk.site, Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for (name, _) in groups.iter().filter(|(_, it)| !it.offsets.is_empty()) {
         match image.links().item(ItemKind::Group, name) {
             None => new.push((name.clone(), Vec::new())),
-            Some((owner, _)) if owner != link.id => taken.push(name.clone()),
+            Some((owner, _)) if owner != link.id => {
+                let other = image.links().get(owner).map(|it| &it.name);
+                taken.entry(other).or_default().push(name.clone());
+            }
             Some(_) => {}
         }
     }
@@ -137,14 +142,28 @@ async fn hold(
             ErrorCode::NONE => {
                 records.push(link.item(ItemKind::Group, &name, Some(ItemState::Held)))
             }
-            ErrorCode::NON_EMPTY_GROUP => taken.push(name),
+            ErrorCode::NON_EMPTY_GROUP => taken.entry(None).or_default().push(name),
             _ => has_all = false,
         }
     }
-    if !taken.is_empty() {
-        let names = some(taken);
-        warnings.push(format!("this cluster has its own group {names}, so the link does not copy its offsets; delete it here"));
+    let mut objections = Objections::new();
+    for (other, names) in &taken {
+        let why = |names: String| match other {
+            Some(other) => format!(
+                "the link {other} has the group {names}, so this link does not copy its offsets; copy all topics of a group with one link"
+            ),
+            None => format!(
+                "this cluster has its own group {names}, so the link does not copy its offsets; delete it here, or leave it out with --groups"
+            ),
+        };
+        warnings.push(why(some(names)));
+        for name in names {
+            for at in groups[name].offsets.keys() {
+                (objections.entry(at.topic.clone())).or_insert_with(|| why(some([name])));
+            }
+        }
     }
+    desk.object(Groups::NAME, objections);
     for records in records.chunks(10 * GROUPS_MAX) {
         site.propose(records).await?;
     }

@@ -52,9 +52,13 @@ struct Desk {
     board: Arc<Mutex<Board>>,
 }
 
+/// Why some topics should not be promoted. `--force` overrules that.
+type Objections = BTreeMap<Str, String>;
+
 #[derive(Default)]
 struct Board {
     warnings: BTreeMap<&'static str, Vec<String>>,
+    objections: BTreeMap<&'static str, Objections>,
     /// When the source had the offsets that the groups have here.
     offsets_at: Option<Mono>,
     /// When the last round began that has held all groups of the source.
@@ -151,6 +155,10 @@ impl Desk {
             site.await_image(rest_ms, |now| J::is_woken(&image, now, &link))
                 .await;
         }
+    }
+
+    fn object(&self, job: &'static str, objections: Objections) {
+        lock(&self.board).objections.insert(job, objections);
     }
 
     fn show(&self, job: &'static str, link: &Link, warnings: Vec<String>) {

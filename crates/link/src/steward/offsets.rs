@@ -158,6 +158,28 @@ pub(super) async fn begin(
     apply(site, (image, link), GroupStep::Begin, groups, start).await;
 }
 
+/// A topic can be linked after its group has moved. Returns whether all moved groups have their offsets in the copies.
+pub(super) async fn complete(
+    site: &Site,
+    image: &Image,
+    link: &Link,
+    groups: &BTreeMap<Str, SourceGroup>,
+) -> bool {
+    let is_copy = |at: &_| find(image, at).is_some_and(|(_, it)| !it.topic.phase.is_switched());
+    let ended =
+        (groups.iter()).filter(|(name, it)| !it.has_members && !image.links().holds_group(name));
+    let ended = BTreeMap::from_iter(ended.map(|(name, group)| {
+        let mut group = group.clone();
+        group.offsets.retain(|at, _| is_copy(at));
+        (name.clone(), group)
+    }));
+    let refused = apply(site, (image, link), GroupStep::Complete, &ended, |_, _| {
+        i64::MAX
+    })
+    .await;
+    refused.is_empty()
+}
+
 impl Snapshot {
     pub fn new(
         at: Mono,

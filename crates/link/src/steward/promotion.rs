@@ -225,8 +225,14 @@ async fn check(round: &Round<'_>, topics: &[Fenced], since: Mono) -> Result<(), 
             })?;
         }
     }
+    let board = lock(&round.desk.board);
+    for objections in board.objections.values().filter(|_| !is_forced) {
+        if let Some(why) = topics.iter().find_map(|(name, _)| objections.get(name)) {
+            return Err(format!("{why}; --force goes on all the same"));
+        }
+    }
     // A group that is not held yet would start here without its offsets.
-    let has_groups = lock(&round.desk.board).groups_at >= Some(since);
+    let has_groups = board.groups_at >= Some(since);
     let has_waited = is_forced && round.desk.site.ms_since(since) > CHECK_MS / 2;
     match has_groups || has_waited || !round.link.definition.copies(Part::Groups) {
         true => Ok(()),

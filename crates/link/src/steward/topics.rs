@@ -83,6 +83,16 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
     {
         warnings.push("the source shows the link's user no topic that matches".to_owned());
     }
+    let moved = originals.iter().filter(|it| it.has_foreign_seal(link));
+    let moved = Vec::from_iter(moved.map(|it| &it.topic.name));
+    let why = |names: String| {
+        format!(
+            "another link has taken {names} over from the source, so the new records are elsewhere; copy from that cluster"
+        )
+    };
+    warnings.extend((!moved.is_empty()).then(|| why(some(&moved))));
+    let objections = moved.into_iter().map(|it| (it.clone(), why(some([it]))));
+    desk.object(Topics::NAME, objections.collect());
     let (mut changed, mut taken) = (Vec::new(), Vec::new());
     for original in &originals {
         let Some(topic) = image.topic(&original.topic.name) else {
@@ -235,6 +245,11 @@ impl Original {
                 .collect(),
             adopted_id,
         }
+    }
+
+    fn has_foreign_seal(&self, link: &Link) -> bool {
+        let mut seals = self.seals.iter().flat_map(|it| it.split_terminator(','));
+        seals.any(|it| !it.starts_with(&format!("{}:", link.id)))
     }
 
     /// The seals of cancelled promotions. A request for one can arrive after the request that lifts it.

@@ -111,6 +111,8 @@ coded! {
         Finish = 3,
         /// Deletes the group, because the source has done so.
         Forget = 4,
+        /// Commits the offsets that a moved group lacks, because their topics were linked later.
+        Complete = 5,
     }
 }
 
@@ -121,6 +123,7 @@ impl GroupStep {
         match self {
             GroupStep::CheckUnused => true,
             GroupStep::Finish => state == ItemState::Sealed,
+            GroupStep::Complete => state == ItemState::Moved,
             _ => state < ItemState::Sealed,
         }
     }

@@ -91,7 +91,7 @@ fn state(image: &Image, report: &PartitionReport) -> &'static str {
     };
     match image.registration(id).and_then(|it| it.copy()) {
         Some(linked) if !linked.progress.stopped.is_empty() => "stopped",
-        _ if !report.problem.is_empty() => "failing",
+        _ if !report.problem.is_empty() || !report.refusal.is_empty() => "failing",
         _ if (0..=CURRENT_MS).contains(&report.behind_ms) => "current",
         _ => "behind",
     }

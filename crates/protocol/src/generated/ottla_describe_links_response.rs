@@ -135,7 +135,7 @@ impl LinkReport {
         let offsets_age_ms = r.i64()?;
         let active_groups = r.strs(true)?;
         let waiting_groups = r.strs(true)?;
-        let partitions = r.structs(true, 75, version, PartitionReport::decode)?;
+        let partitions = r.structs(true, 76, version, PartitionReport::decode)?;
         r.skip_tags()?;
         Ok(Self {
             link_id,
@@ -192,6 +192,8 @@ pub struct PartitionReport {
     pub has_direct_producers: bool,
     /// `string`, in versions 0+.
     pub problem: Str,
+    /// `string`, in versions 0+.
+    pub refusal: Str,
 }
 
 impl Default for PartitionReport {
@@ -208,6 +210,7 @@ impl Default for PartitionReport {
             quiet_ms: 0,
             has_direct_producers: false,
             problem: Str::new(),
+            refusal: Str::new(),
         }
     }
 }
@@ -225,6 +228,7 @@ impl PartitionReport {
         let quiet_ms = r.i64()?;
         let has_direct_producers = r.bool()?;
         let problem = r.str(true)?;
+        let refusal = r.str(true)?;
         r.skip_tags()?;
         Ok(Self {
             topic_id,
@@ -238,6 +242,7 @@ impl PartitionReport {
             quiet_ms,
             has_direct_producers,
             problem,
+            refusal,
         })
     }
 
@@ -253,6 +258,7 @@ impl PartitionReport {
         w.i64(self.quiet_ms);
         w.bool(self.has_direct_producers);
         w.str(&self.problem, true, "PartitionReport.problem")?;
+        w.str(&self.refusal, true, "PartitionReport.refusal")?;
         w.uvarint(0);
         Ok(())
     }

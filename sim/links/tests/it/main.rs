@@ -20,8 +20,8 @@ fn assert_found(bug: &str, invariant: &str, first: u64) {
 
 #[test]
 fn each_ending_keeps_all_invariants() {
-    // In the last one, a failover skips the offset of a forwarded batch.
-    for seed in [0, 8, 9, 2067] {
+    // In 28, the source is restored. In 2067, a failover skips the offset of a forwarded batch.
+    for seed in [0, 8, 9, 28, 2067] {
         check(seed).unwrap_or_else(|it| panic!("{it}"));
     }
 }
@@ -33,7 +33,8 @@ fn a_seed_gives_the_same_run() {
 
 #[test]
 fn a_copy_that_misses_a_loss_or_a_deletion_breaks_lk1() {
-    assert_found("link-fetches-without-the-last-epoch", "LK1", 18);
+    assert_found("link-never-compares-the-logs", "LK1", 18);
+    assert_found("link-compares-only-epochs", "LK1", 28);
     assert_found("link-skips-deleted-records", "LK1", 9);
 }
 
@@ -56,7 +57,7 @@ fn an_early_switch_breaks_lk4() {
 fn wrong_offsets_break_lk5() {
     assert_found("link-moves-a-group-with-old-offsets", "LK5", 1);
     assert_found("link-moves-a-group-that-still-runs", "LK5", 12);
-    assert_found("link-applies-offsets-before-the-results", "LK5", 187);
+    assert_found("link-applies-offsets-before-the-results", "LK5", 207);
 }
 
 #[test]

@@ -16,6 +16,8 @@ services:
       OTTLA_OTTLA_SCHEMAS_LISTENER: 0.0.0.0:8081
       # A folder stands in for the bucket of tiered and diskless topics. docs/operating/object-storage.md has real ones.
       # OTTLA_OTTLA_OBJECTS_URL: file:///var/lib/ottla/bucket
+      # A link with TLS or SASL needs its client file here, from a volume such as "./links:/etc/ottla/links:ro".
+      # OTTLA_OTTLA_LINKS_DIR: /etc/ottla/links
       # For the health check, and for `docker compose exec`.
       OTTLA_BOOTSTRAP: localhost:19092
     healthcheck:

@@ -24,6 +24,8 @@ x-settings: &settings
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,SERVICES:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: SERVICES
   OTTLA_OTTLA_SCHEMAS_LISTENER: 0.0.0.0:8081
+  # A link with TLS or SASL needs its client file here on each node, from a volume such as "./links:/etc/ottla/links:ro".
+  # OTTLA_OTTLA_LINKS_DIR: /etc/ottla/links
   # A bucket for tiered and diskless topics. The keys come from your shell. For https, mount CAs and set SSL_CERT_FILE.
   # OTTLA_OTTLA_OBJECTS_URL: s3://BUCKET/PREFIX
   # AWS_ENDPOINT_URL: http://HOST:PORT
