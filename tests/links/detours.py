@@ -1,8 +1,11 @@
-"""Moves that do not go by the manual: a restored source, a second link, and links that grow."""
+"""Moves that do not go by the manual: a restored source, a full disk, a second link, and links that grow."""
 
+import contextlib
 import shutil
 import subprocess
+from pathlib import Path
 
+import run as clients
 from nodes import Cluster, expect, free_port, until
 from sites import SETTINGS, produce, records, says
 from situations import committed
@@ -93,6 +96,28 @@ def chained(sites):
     third.run("link", "promote", "middle", "--all")
     until("the warning", lambda: "another link has taken twice over" in third.run("link", "status", "old"))
     says(third.run("link", "promote", "old", "--all", code=7), "another link has taken twice over")
+
+
+def cramped(sites):
+    """The disk of the copy fills up. It is a file system that only the node sees."""
+    if subprocess.run("unshare -rm true", shell=True, capture_output=True, check=False).returncode:
+        raise clients.Missing("unshare cannot make a mount namespace here")
+    sites.add()
+    target = sites.new.nodes[1]
+    mount = 'cd "$0" && mount -t tmpfs -o size=300m none "$0" && cp -a . "$0" && exec "$@"'
+    target.prefix = ["unshare", "-rm", "sh", "-c", mount, target.data]
+    old, _ = sites.found()
+    old.ask("topic create orders -p 1")
+    sites.link()
+    sites.status("--wait")
+    ballast = Path(f"/proc/{target.process.pid}/root{target.data}/ballast")
+    with contextlib.suppress(OSError):
+        ballast.write_bytes(bytes(300 << 20))
+    until("the full disk", lambda: "disk_full" in target.log.read_text())
+    produce(old, "orders", range(10))
+    sites.reports("orders-0", "this cluster cannot write to the copy")
+    ballast.unlink()
+    sites.expect_copied("orders", 10)
 
 
 def hidden(sites):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
 import run as clients
-from detours import chained, grown, hidden, restored
+from detours import chained, cramped, grown, hidden, restored
 from failover import failover
 from nodes import KafkaNode, Node
 from sites import Sites
@@ -22,7 +22,7 @@ from takeover import takeover
 from tools import Wrong
 
 # Each with its source.
-SOURCES = dict.fromkeys([changes, groups, secured, restored, grown, hidden, takeover], KafkaNode) | dict.fromkeys([parts, chained, failover], Node)
+SOURCES = dict.fromkeys([changes, groups, secured, restored, grown, hidden, takeover], KafkaNode) | dict.fromkeys([parts, chained, cramped, failover], Node)
 STORIES = {it.__name__: (it, kind) for it, kind in SOURCES.items()}
 
 

@@ -290,7 +290,7 @@ fn a_broker_that_stops_while_records_are_read() {
 fn a_missing_journal_is_no_good_health() {
     let (_, dir) = with_input(b"a\n").stop();
     let marker = format!("data/needs-journal.{:032x}", 1);
-    std::fs::write(dir.join(marker), "").unwrap();
+    std::fs::write(dir.join(&marker), "").unwrap();
     let node = Node::start_in(dir, |command| {
         command.stderr(Stdio::null());
     });

@@ -218,6 +218,7 @@ impl Leader {
             } else if view.linked.topic.phase == Phase::Draining {
                 self.drain(&mut cursor, &view.linked, route).await?;
             }
+            self.copy.status.clear_problem();
             self.note_if_current(&mut cursor).await;
         }
     }

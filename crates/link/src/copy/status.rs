@@ -90,7 +90,7 @@ impl Status {
             self.committed().map(|it| it.state.log_end),
             lock(&self.inner),
         );
-        (inner.source_end, inner.problem) = (Some(high_watermark), None);
+        inner.source_end = Some(high_watermark);
         inner.goals.truncate(1);
         inner.goals.push((high_watermark, at));
         if let Some(end) = end {
@@ -98,7 +98,12 @@ impl Status {
         }
     }
 
-    /// Returns whether the copy has had a problem since it last heard of its source.
+    /// The copy has fetched, and has appended what it got.
+    pub fn clear_problem(&self) {
+        lock(&self.inner).problem = None;
+    }
+
+    /// Returns whether the copy had a problem already.
     pub fn set_problem(&self, why: String) -> bool {
         let mut inner = lock(&self.inner);
         let since = inner.problem.as_ref().map(|(_, since)| *since);
