@@ -188,7 +188,7 @@ class Move:
             self.order(self.old, 200)
             self.bill(self.old)
             until("the mirror to catch up", lambda: set(self.orders) <= set(values(self.new)))
-            until("the group", lambda: self.new.ask("group list"))
+            until("the group", lambda: "billing" in [it["group"] for it in self.new.ask("group list")])
             until("its lag to end", lambda: self.new.ask("group describe billing")[0]["lag"] == 0)
         self.expect_copied()
         expect("the doctor finds too few copies", "one disk alone" in self.new.run("doctor", "cluster"), False)
