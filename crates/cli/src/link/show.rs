@@ -46,7 +46,7 @@ pub(super) async fn list(session: &mut Session<'_>) -> Result<Exit> {
 
 pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<Exit> {
     let cluster = session.admin.cluster();
-    let (clock, patience) = (cluster.env().clock().clone(), cluster.options().timeout);
+    let (clock, patience) = (*cluster.env().clock(), cluster.options().timeout);
     let (mut line, mut known) = (StatusLine::new(), (None, clock.mono()));
     let is_over = |survey: &Survey| {
         survey.link(&args.name).ok().is_none_or(|link| {
