@@ -29,8 +29,8 @@ from support.wire import Connection  # noqa: E402
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 SCRAM = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required"
 TRUST = "ssl.truststore.location=ca.pem"
-# For the siege: the limit for requests, and for the whole process with its 400 connections.
-REQUESTS_MIB, PROCESS_MIB = 16, 200
+# For the siege: the limit for requests, and for the data of the process with its 400 connections.
+REQUESTS_MIB, PROCESS_MIB = 16, 150
 results = Results("security")
 
 
@@ -292,7 +292,9 @@ def siege(site):
     before, sizes = site.run(state, SECRET), []
 
     def memory_mib(kind):
-        return int(re.search(rf"{kind}:\s*(\d+)", Path(f"/proc/{node}/status").read_text())[1]) // 1024
+        """Without the pages of the program, whose size depends on the build."""
+        status = dict(re.findall(r"(\w+):\s*(\d+) kB", Path(f"/proc/{node}/status").read_text()))
+        return (int(status[kind]) - int(status["RssFile"])) // 1024
 
     def work():
         site.run(f"echo {len(sizes)} | ottla produce {SECRET} --timeout 1m")
