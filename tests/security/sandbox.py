@@ -80,7 +80,7 @@ class Site(contextlib.AbstractContextManager):
         )
         self.groups.append(process.pid)
         said = process.communicate(timeout=LIMIT)[0]
-        if "&>" not in script:
+        if "&>" not in script and not script.endswith("&"):
             self.groups.remove(process.pid)
         return process.returncode, said
 
