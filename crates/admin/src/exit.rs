@@ -258,6 +258,8 @@ pub struct Tally {
     done: usize,
     failures: Vec<Exit>,
     is_quiet: bool,
+    is_about_all: bool,
+    has_left_out: bool,
     first: Option<Failure>,
 }
 
@@ -270,6 +272,35 @@ impl Tally {
         }
     }
 
+    /// For a command about the `named` items, or about all if none is named. In that case, an item that is not found
+    /// was deleted after it was listed. It is left out, and is no failure.
+    pub fn about(named: &[String]) -> Tally {
+        Tally {
+            is_about_all: named.is_empty(),
+            ..Tally::default()
+        }
+    }
+
+    /// `None` if the item is left out. Other errors are the caller's, and are not counted.
+    pub fn unless_deleted<T>(&mut self, result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+        match result {
+            Err(error) if error.downcast_ref().is_some_and(|it| self.leaves_out(it)) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    /// Whether the failure only says that a listed item is gone. The first one is printed.
+    pub fn leaves_out(&mut self, failure: &Failure) -> bool {
+        let is_deleted = self.is_about_all && failure.exit == Exit::NotFound;
+        if is_deleted && !std::mem::replace(&mut self.has_left_out, true) {
+            tell!(
+                "an item no longer exists, and is left out: {}",
+                failure.message
+            );
+        }
+        is_deleted
+    }
+
     /// Fails with the first failure.
     pub fn result(self) -> Result<(), Failure> {
         self.first.map_or(Ok(()), Err)
@@ -280,6 +311,9 @@ impl Tally {
     }
 
     pub fn failed(&mut self, failure: &Failure) {
+        if self.leaves_out(failure) {
+            return;
+        }
         if !self.is_quiet {
             tell!("ottla: {failure}");
         }
@@ -287,7 +321,8 @@ impl Tally {
     }
 
     /// Prints only the first few, because thousands of partitions can fail for one reason.
-    pub(crate) fn failed_partitions(&mut self, failures: &[Failure]) {
+    pub(crate) fn failed_partitions(&mut self, mut failures: Vec<Failure>) {
+        failures.retain(|it| !self.leaves_out(it));
         let (told, others) = failures.split_at(failures.len().min(PARTITIONS_TOLD));
         told.iter().for_each(|it| self.failed(it));
         others.iter().for_each(|it| self.count(it));
@@ -356,6 +391,18 @@ mod tests {
             anyhow::Error::new(io::Error::from(io::ErrorKind::BrokenPipe)).context("writing");
         assert_eq!(of(&pipe), None);
         assert_eq!(of(&anyhow::anyhow!("else")), Some(Exit::Failed));
+    }
+
+    #[test]
+    fn only_listed_items_that_are_gone_are_left_out() {
+        let exit = |named: &[String], exit| {
+            let mut tally = Tally::about(named);
+            tally.failed_partitions(vec![Failure::new(exit, "x"); 2 * PARTITIONS_TOLD]);
+            tally.exit()
+        };
+        assert_eq!(exit(&[], Exit::NotFound), Exit::Ok);
+        assert_eq!(exit(&[], Exit::Unreachable), Exit::Unreachable);
+        assert_eq!(exit(&["x".to_owned()], Exit::NotFound), Exit::NotFound);
     }
 
     #[test]

@@ -144,7 +144,7 @@ impl<T> Found<T> {
     /// The answers. The errors are printed and counted.
     pub fn count_errors(self, tally: &mut Tally) -> BTreeMap<TopicPartition, T> {
         let failures = self.errors.iter().map(|(at, error)| failure(at, error));
-        tally.failed_partitions(&Vec::from_iter(failures));
+        tally.failed_partitions(failures.collect());
         self.found
     }
 }

@@ -11,7 +11,7 @@ use metadata::names::TRANSACTIONS_TOPIC;
 use types::{ErrorCode, ProducerId};
 
 use super::show::{described, listed};
-use crate::exit::Failure;
+use crate::exit::{Failure, Tally};
 use crate::output::{Time, rows};
 use crate::{completion, when};
 
@@ -73,7 +73,7 @@ impl Search {
         // The list lacks the ids of a coordinator that has no leader.
         let mut coordinators = all_partitions(admin).await?;
         coordinators.retain(|at| *at.topic == *TRANSACTIONS_TOPIC);
-        of_partitions(admin, coordinators).await?;
+        of_partitions(admin, coordinators, &mut Tally::default()).await?;
         let filter = TransactionFilter {
             producer_ids: open
                 .iter()
@@ -81,14 +81,19 @@ impl Search {
                 .collect(),
             ..TransactionFilter::default()
         };
+        let mut ids = Tally::about(&[]);
         for known in listed(admin, &filter).await? {
-            let txn = described(admin, &known.id).await?;
+            let txn = match described(admin, &known.id).await {
+                Err(failure) if ids.leaves_out(&failure) => continue,
+                txn => txn?,
+            };
             open.retain(|(at, it)| {
                 it.producer_id != txn.producer_id.0 || !txn.partitions.contains(at)
             });
         }
         // A transaction may have ended between the two questions.
-        let again = of_partitions(admin, open.iter().map(|(at, _)| at.clone()).collect()).await?;
+        let partitions = open.iter().map(|(at, _)| at.clone()).collect();
+        let again = of_partitions(admin, partitions, &mut Tally::about(&self.topic)).await?;
         open.retain(|it| again.contains(it));
         Ok(open)
     }
@@ -123,9 +128,9 @@ pub async fn of_topics(
         let error = client::Error::server(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         return Err(Failure::client(&format!("topic {name}"), &error));
     }
-    let mut found = Vec::new();
+    let (mut found, mut tally) = (Vec::new(), Tally::about(names));
     for some in Vec::from_iter(all).chunks(PARTITIONS_AT_ONCE) {
-        found.extend(of_partitions(admin, some.iter().cloned().collect()).await?);
+        found.extend(of_partitions(admin, some.iter().cloned().collect(), &mut tally).await?);
         thin_out(&mut found);
     }
     Ok(found)
@@ -134,11 +139,14 @@ pub async fn of_topics(
 async fn of_partitions(
     admin: &mut Admin<TokioEnv>,
     partitions: BTreeSet<TopicPartition>,
+    tally: &mut Tally,
 ) -> Result<Found, Failure> {
     let mut found = Vec::new();
     for (at, result) in admin.describe_producers(partitions).await {
-        let all = result.map_err(|error| Failure::client(&format!("partition {at}"), &error))?;
-        found.extend(all.into_iter().map(|it| (at.clone(), it)));
+        match result.map_err(|error| Failure::client(&format!("partition {at}"), &error)) {
+            Err(failure) if tally.leaves_out(&failure) => {}
+            all => found.extend(all?.into_iter().map(|it| (at.clone(), it))),
+        }
     }
     Ok(found)
 }

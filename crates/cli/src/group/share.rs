@@ -178,12 +178,13 @@ async fn describe(admin: &mut Admin<TokioEnv>, args: &Describe, output: Output) 
         let all = admin::group::list::groups(admin, &[], &[SHARE.to_owned()]).await?;
         ids.extend(all.into_iter().map(|it| it.group));
     }
-    let (mut tally, mut described) = (Tally::default(), Vec::new());
+    let (mut tally, mut described) = (Tally::about(&args.groups), Vec::new());
     for id in &ids {
         match find(admin, id).await {
             Ok(group) => {
                 tally.done();
-                described.push(describe_one(admin, &group, &mut tally).await?);
+                let group = describe_one(admin, &group, &mut tally).await;
+                described.extend(tally.unless_deleted(group)?);
             }
             Err(failure) => tally.failed(&failure),
         }

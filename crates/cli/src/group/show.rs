@@ -39,17 +39,18 @@ pub(super) async fn describe(
         }
         false => args.groups.iter().map(Str::from).collect(),
     };
-    let mut tally = Tally::default();
+    let mut tally = Tally::about(&args.groups);
     let mut described = Vec::new();
     for (id, result) in admin.describe_groups(&ids).await {
         match result {
             Ok(group) => {
                 tally.done();
-                described.push(describe_one(admin, &group, &mut tally).await?);
+                let group = describe_one(admin, &group, &mut tally).await;
+                described.extend(tally.unless_deleted(group)?);
             }
             Err(error) => {
                 let mut failure = Failure::client(&format!("group {id}"), &error);
-                if failure.exit == Exit::NotFound {
+                if failure.exit == Exit::NotFound && !args.groups.is_empty() {
                     failure.next = did_you_mean(admin, &id).await.or(failure.next);
                 }
                 tally.failed(&failure);

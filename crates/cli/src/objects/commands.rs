@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin::confirm::Consent;
 use admin::connect::Connect;
-use admin::exit::{Exit, Failure};
+use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Output, counted, rows, some, tell};
 use admin::topic;
 use anyhow::{Result, bail};
@@ -224,9 +224,12 @@ async fn tiered(admin: &mut Admin<TokioEnv>) -> Result<(Vec<TopicPartition>, Vec
         .describe_configs(&resources, Some(&keys), false, false)
         .await;
     let failed = |error| Failure::client("reading the settings of topics", &error);
-    let (mut uploading, mut paused) = (Vec::new(), Vec::new());
+    let (mut uploading, mut paused, mut tally) = (Vec::new(), Vec::new(), Tally::about(&[]));
     for (resource, entries) in described.map_err(failed)? {
-        let entries = entries.map_err(failed)?;
+        let entries = entries.map_err(|error| failed(error).into());
+        let Some(entries) = tally.unless_deleted(entries)? else {
+            continue;
+        };
         let is_on = |key: &Str| {
             entries
                 .iter()

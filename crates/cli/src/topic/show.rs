@@ -147,12 +147,12 @@ pub(super) async fn describe(
     args: &Describe,
     output: Output,
 ) -> Result<Exit> {
-    let mut tally = Tally::default();
+    let mut tally = Tally::about(&args.topics);
     let mut described = Vec::new();
     let topics = find_or_all(admin, &args.topics, &mut tally).await?;
     let damaged = admin::cluster::health::damaged(admin).await;
     for topic in topics {
-        described.push(describe_one(admin, &topic, &damaged).await?);
+        described.extend(tally.unless_deleted(describe_one(admin, &topic, &damaged).await)?);
         tally.done();
     }
     let text: Vec<String> = described.iter().map(|topic| text(topic, output)).collect();
@@ -257,7 +257,7 @@ pub(super) async fn offsets(
         Some(text) => Some(Point::parse(text, Timestamp::now()).map_err(Failure::usage)?),
         None => None,
     };
-    let mut tally = Tally::default();
+    let mut tally = Tally::about(&args.topics);
     let mut partitions = Vec::new();
     for topic in find_or_all(admin, &args.topics, &mut tally).await? {
         partitions.extend(partitions_of(&topic, &args.partition)?);

@@ -1,4 +1,4 @@
-//! Stops a backup at a chosen request, and damages answers.
+//! Stops a command at a chosen request, and damages answers.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -16,7 +16,7 @@ pub const FIRST_FETCH: &[ApiKey] = &[ApiKey::LIST_GROUPS, ApiKey::FETCH];
 /// After [`Gate::start_damage`], this value reaches clients with a flipped bit, as it would from Apache Kafka.
 pub const DAMAGED: &str = "damaged-by-the-gate";
 
-/// A proxy before the old node. It stops `backup create` at a chosen request, while the cluster changes.
+/// A proxy before the old node. It stops a command at a chosen request, while the cluster changes.
 pub struct Gate {
     /// The APIs that have yet to be seen, in this order, and whom to tell then.
     awaited: Arc<Mutex<(Vec<ApiKey>, Sender<Sender<()>>)>>,
@@ -92,17 +92,23 @@ impl Gate {
     /// Makes a backup, and runs `script` just before the last of these requests.
     #[track_caller]
     pub fn back_up(&self, site: &Site, apis: &[ApiKey], script: &str) -> Ran {
+        self.interrupt(site, "backup create b", apis, script)
+    }
+
+    /// Runs `ottla` with these words, and `script` just before the last of these requests.
+    #[track_caller]
+    pub fn interrupt(&self, site: &Site, words: &str, apis: &[ApiKey], script: &str) -> Ran {
+        let command = format!("ottla {words} --client-id gated");
         self.awaited.lock().unwrap().0 = apis.iter().rev().copied().collect();
         thread::scope(|scope| {
-            let created =
-                scope.spawn(|| site.run(&site.old, "ottla backup create b --client-id gated"));
+            let ran = scope.spawn(|| site.run(&site.old, &command));
             let go = self
                 .stopped
                 .recv_timeout(std::time::Duration::from_secs(200))
                 .unwrap();
             site.on_old(script);
             drop(go);
-            created.join().unwrap()
+            ran.join().unwrap()
         })
     }
 }

@@ -7,8 +7,8 @@
     reason = "tests of the program: processes, files and pipes of the operating system"
 )]
 
-mod gate;
-mod site;
+pub mod gate;
+pub mod site;
 
 mod changes;
 mod damage;
