@@ -477,10 +477,12 @@ fn an_interrupted_producer_reports_its_records() {
         .spawn()
         .unwrap();
     let mut input = producer.stdin.take().unwrap();
-    // The signal comes when they have been read and wait for more records.
-    input.write_all(b"a\nb\n").unwrap();
-    while rustix::io::ioctl_fionread(&input).unwrap() > 0 {
-        std::thread::yield_now();
+    // The command reads only a few chunks ahead. So when it has read the last record, the first ones are in a batch.
+    for _ in 0..20 {
+        input.write_all(b"a\n").unwrap();
+        while rustix::io::ioctl_fionread(&input).unwrap() > 0 {
+            std::thread::yield_now();
+        }
     }
     common::interrupt(&producer);
     let _watchdog = common::watchdog(&producer);
@@ -488,14 +490,14 @@ fn an_interrupted_producer_reports_its_records() {
     drop(input);
     let told = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(130), "{told}");
-    assert!(told.contains("interrupted after record 2"), "{told}");
     let produced: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(
-        (&produced["records"], &produced["failed"]),
-        (&2.into(), &0.into())
-    );
+    let count = produced["records"].as_u64().unwrap();
+    assert!((10..=20).contains(&count), "{told}");
+    let place = format!("interrupted after record {count}");
+    assert!(told.contains(&place), "{told}");
+    assert_eq!(produced["failed"], 0);
     let offsets = ["topic", "offsets", "t", "--output", "json"];
-    assert_eq!(node.ask(&offsets).json()[0]["end"], 2);
+    assert_eq!(node.ask(&offsets).json()[0]["end"], count);
     // The end of the input sends a batch at once.
     let args = ["produce", "t", "--output", "json", "--linger-ms", "600000"];
     assert_eq!(node.ask_with(&args, b"c\n").json()["records"], 1);
