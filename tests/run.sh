@@ -50,7 +50,7 @@ conformance() {
 }
 
 parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving links objects azure tiers connect connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
-[ "$*" != sample ] || set -- kill transactions tools cluster security monitoring console schemas packages backup moving-sample links-sample objects tiers-sample viewer streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
+[ "$*" != sample ] || set -- kill transactions tools cluster-sample security monitoring console schemas packages backup moving-sample links-sample objects tiers-sample viewer streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -65,6 +65,7 @@ for name in ${*:-$parts}; do
         tools) part tools python_part tools tests/tools/tools.py ;;
         scripts) part scripts python_part scripts tests/scripts/scripts.py ;;
         cluster) part cluster python_part cluster tests/cluster/cluster.py ;;
+        cluster-sample) part cluster-sample python_part cluster-sample tests/cluster/cluster.py --sample ;;
         security) part security python_part security tests/security/security.py ;;
         monitoring) part monitoring python_part monitoring tests/monitoring/monitoring.py ;;
         console) part console python_part console tests/console/console.py ;;

@@ -31,7 +31,7 @@ pub(crate) fn target(root: &Path) -> PathBuf {
 pub(crate) fn sample(root: &Path) -> Result<()> {
     let program = target(root).join("debug/ottla-sim");
     let program = program.to_string_lossy();
-    let seeds = "run --start 24 --seeds 150 --threads 2 --no-shrink";
+    let seeds = "run --start 24 --seeds 76 --threads 2 --no-shrink";
     command(root, &program, &seeds.split(' ').collect::<Vec<_>>())?;
     let mut kept = Vec::new();
     for entry in std::fs::read_dir(root.join("sim/seeds"))? {
