@@ -169,6 +169,19 @@ impl<D: Disk> Log<D> {
         sizes.sum::<i128>() as u64 + u64::from(end.position)
     }
 
+    /// The batches with records from `from` on have at least this size. It needs no I/O.
+    #[must_use]
+    pub fn bytes_min_from(&self, from: Offset) -> u64 {
+        let (active, end) = (self.segments.active(), self.tail.mark().position);
+        if from.0 > active.base() {
+            let next = (active.builder().index()).position_after(from.0 - active.base());
+            return next.map_or(0, |it| end.saturating_sub(it).into());
+        }
+        let closed = &self.segments.closed()[self.segments.number_of(from)..];
+        let whole = closed.iter().filter(|it| it.row().base >= from.0);
+        whole.map(|it| u64::from(it.row().size)).sum::<u64>() + u64::from(end)
+    }
+
     /// Bytes that are not written yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {

@@ -68,7 +68,7 @@ async fn is_needed(bucket: &Bucket, image: &Image, key: ObjectKey, head: Option<
         }
         (_, Some(head)) => {
             let inventory = Inventory::of(bucket, key.partition, &head).await;
-            head.has_records() && inventory.map_or(true, |it| it.keys.contains(&key))
+            inventory.map_or(true, |it| it.keys.contains(&key))
         }
     }
 }

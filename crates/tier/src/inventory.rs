@@ -30,8 +30,12 @@ impl Inventory {
         let Some(part) = head.manifest.map(|it| Part::manifest(partition, it)) else {
             return Ok(all);
         };
-        let manifest = bucket.read(part, Manifest::decode).await?;
         all.keys.insert(part.key);
+        // Without records it names no other object, so its loss is no error.
+        if !head.has_records() {
+            return Ok(all);
+        }
+        let manifest = bucket.read(part, Manifest::decode).await?;
         for page in Extent::from_offset(&manifest.pages, head.start) {
             let part = Part::page(partition, page);
             all.keys.insert(part.key);
@@ -44,7 +48,7 @@ impl Inventory {
         all.add(partition, &manifest.chunks, head.start);
         let is_whole = match (all.chunks.first(), all.chunks.last()) {
             (Some(first), Some(last)) => first.from <= head.start && last.end == head.end,
-            _ => !head.has_records(),
+            _ => false,
         };
         match is_whole && all.chunks.is_sorted_by(|a, b| a.end.position() == b.from) {
             true => Ok(all),

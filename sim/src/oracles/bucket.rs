@@ -564,6 +564,8 @@ impl Inner {
             }
             match named(&objects, at, head) {
                 Ok(it) => needed.extend(it.keys),
+                // Nothing is left to rebuild it from, or to read with it. O3 judges who has removed it.
+                Err(_) if !head.has_records() => {}
                 Err(why) => waiting.push(format!("{} to replace an object: {why}", show(at))),
             }
         }

@@ -39,6 +39,8 @@ struct Run {
     end: NextOffset,
     /// By how much the batches are larger than their pointers.
     bytes: u64,
+    /// A truncation has cut it, so `bytes` is an estimate.
+    is_cut: bool,
 }
 
 impl Pointed {
@@ -55,6 +57,7 @@ impl Pointed {
         pointed.runs.retain(|it| it.from.is_before(log_end));
         if let Some(last) = pointed.runs.last_mut() {
             last.bytes -= last.bytes_from(log_end.position());
+            last.is_cut |= log_end < last.end;
             last.end = last.end.min(log_end);
         }
         pointed
@@ -69,6 +72,7 @@ impl Pointed {
                 from: pair[0].from,
                 end: pair[1].end,
                 bytes: pair[0].bytes + pair[1].bytes,
+                is_cut: pair[0].is_cut || pair[1].is_cut,
             });
             self.runs = joined.collect();
         }
@@ -82,6 +86,12 @@ impl Pointed {
     /// About how much larger the records from `from` on are than their log.
     pub fn bytes_from(&self, from: Offset) -> u64 {
         self.runs.iter().map(|it| it.bytes_from(from)).sum()
+    }
+
+    /// The records from `from` on are larger than their log by at least this.
+    pub fn bytes_min_from(&self, from: Offset) -> u64 {
+        let whole = self.runs.iter().filter(|it| it.from >= from && !it.is_cut);
+        whole.map(|it| it.bytes).sum()
     }
 
     /// The log has taken a pointer, of a producer or of the leader.
@@ -98,6 +108,7 @@ impl Pointed {
             from: base_offset,
             end,
             bytes: size.saturating_sub(POINTER_SIZE) as u64,
+            is_cut: false,
         };
         let merged_end = state.head().map_or(Offset(0), |it| it.merged_end());
         self.add(run, merged_end);
@@ -187,17 +198,36 @@ pub(crate) fn cut_of_outdated_tail<E: Env>(state: &PartitionState<E>) -> Option<
 mod tests {
     use super::*;
 
-    #[test]
-    fn few_runs_count_the_records_of_many_pointers() {
+    /// 10,000 batches of ten records.
+    fn many_pointers(bytes_of: impl Fn(i64) -> u64) -> Pointed {
         let mut pointed = Pointed::opened(None, NextOffset(0));
         for batch in 0..10_000 {
-            let (from, end) = (Offset(10 * batch), NextOffset(10 * batch + 10));
-            let bytes = 1_000;
-            pointed.add(Run { from, end, bytes }, Offset(0));
+            let run = Run {
+                from: Offset(10 * batch),
+                end: NextOffset(10 * batch + 10),
+                bytes: bytes_of(batch),
+                is_cut: false,
+            };
+            pointed.add(run, Offset(0));
         }
+        pointed
+    }
+
+    #[test]
+    fn few_runs_count_the_records_of_many_pointers() {
+        let pointed = many_pointers(|_| 1_000);
         assert!(pointed.runs.len() <= RUNS_MAX);
         assert_eq!(pointed.bytes_from(Offset(40_000)), 6_000_000);
         let cut = Pointed::opened(Some(pointed), NextOffset(50_000));
         assert_eq!(cut.bytes_from(Offset(40_000)), 1_000_000);
+    }
+
+    #[test]
+    fn the_minimum_counts_no_large_batch_that_is_merged_or_cut_off() {
+        let pointed = many_pointers(|batch| u64::from(batch == 5_001) << 20);
+        assert_eq!(pointed.bytes_min_from(Offset(0)), 1 << 20);
+        assert_eq!(pointed.bytes_min_from(Offset(50_020)), 0);
+        let cut = Pointed::opened(Some(pointed), NextOffset(50_010));
+        assert_eq!(cut.bytes_min_from(Offset(0)), 0);
     }
 }

@@ -38,6 +38,8 @@ pub struct Backlog {
     pub(crate) stable_bytes: u64,
     /// Both lack the records of pointers from before the start of this process.
     pub(crate) has_uncounted_pointers: bool,
+    /// The records from the next upload on have at least this size.
+    pub(crate) bytes_min: u64,
     /// An earlier process or leader has appended the next record, so nobody knows how long it has waited.
     pub(crate) is_inherited: bool,
     /// Each replica has the records from here on.
@@ -73,6 +75,7 @@ impl Backlog {
             bytes,
             stable_bytes: bytes.saturating_sub(bytes_from(stable_end.position())),
             has_uncounted_pointers: pointed.has_uncounted_pointers(state, from),
+            bytes_min: log.bytes_min_from(from) + pointed.bytes_min_from(from),
             is_inherited: pointed.is_from_earlier_process(from)
                 || (state.replica.epochs().epoch_at(from))
                     .is_some_and(|it| it < state.replica.leader_epoch()),

@@ -111,6 +111,9 @@ impl<E: Env> Rewriter<'_, E> {
 
     /// Returns whether there was something to do.
     async fn pass(&self, backlog: &Backlog, head: Head) -> Result<bool, Failure> {
+        if !head.has_records() {
+            return Ok(false);
+        }
         let (cache, id) = (self.uploader.cache, backlog.partition);
         let cleaner = self.image().broker_config().log_cleaner;
         let compaction =

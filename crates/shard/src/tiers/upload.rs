@@ -167,6 +167,7 @@ impl<'a, E: Env> Uploader<'a, E> {
             ms: config.retention_ms.filter(|_| config.deletes()),
             bytes: config.retention_bytes.filter(|_| config.deletes()),
             untiered_bytes: backlog.bytes,
+            untiered_bytes_min: backlog.bytes_min,
             now: self.env.clock().wall(),
             local: backlog.local_retention(),
         };

@@ -214,6 +214,15 @@ impl SegmentIndex {
         self.start_of(self.interval_of(relative_offset))
     }
 
+    /// The start of the interval after the one that contains the offset, if there is one.
+    pub(crate) fn position_after(&self, relative_offset: i64) -> Option<u32> {
+        Some(
+            self.offsets
+                .get(self.interval_of(relative_offset))?
+                .position,
+        )
+    }
+
     /// A copy of the entries that are needed for reads from `from` to `to`.
     #[must_use]
     pub fn part(&self, from: u32, to: u32) -> SegmentIndex {

@@ -380,6 +380,13 @@ impl Model {
         assert!(log.durable_end() <= log.written_end());
         assert!(log.written_end() <= log.log_end_offset());
         assert!(log.size_bytes() <= self.list.iter().map(|batch| batch.bytes.len() as u64).sum());
+        let mut bytes = 0;
+        for batch in self.list.iter().rev() {
+            bytes += batch.bytes.len() as u64;
+            assert!(log.bytes_min_from(Offset(batch.base)) <= bytes);
+        }
+        assert_eq!(log.bytes_min_from(log.log_end_offset().position()), 0);
+        assert_eq!(log.bytes_min_from(Offset(0)), log.size_bytes());
         // The leader epochs must be those of the batches.
         if self.start == self.end() {
             return;

@@ -11,8 +11,10 @@ pub struct Retention {
     /// `None` means no limit.
     pub ms: Option<i64>,
     pub bytes: Option<u64>,
-    /// The size of the records after the last chunk.
+    /// About the size of the records after the last chunk.
     pub untiered_bytes: u64,
+    /// They have at least this size. Retention deletes nothing on an estimate.
+    pub untiered_bytes_min: u64,
     pub now: Wall,
     pub local: LocalRetention,
 }
@@ -29,11 +31,16 @@ pub struct LocalRetention {
 impl Retention {
     /// Whether an extent can go, if the chunks from it on have `bytes`.
     fn drops(&self, extent: &Extent, bytes: u64) -> bool {
-        self.exceeds((self.ms, self.bytes), extent, bytes)
+        self.exceeds(
+            (self.ms, self.bytes),
+            extent,
+            bytes + self.untiered_bytes_min,
+        )
     }
 
+    /// `bytes` is the size of the records from the extent on, in both tiers.
     fn exceeds(&self, limits: (Option<i64>, Option<u64>), extent: &Extent, bytes: u64) -> bool {
-        let rest = bytes.saturating_sub(extent.bytes) + self.untiered_bytes;
+        let rest = bytes.saturating_sub(extent.bytes);
         limits.1.is_some_and(|limit| rest >= limit)
             || (limits.0).is_some_and(|ms| self.now.0.saturating_sub(extent.newest.0) > ms)
     }
@@ -109,7 +116,7 @@ impl Cache {
             extents.splice(at..=at, chunks);
         }
         extents.extend(&manifest.chunks);
-        let (mut bytes, mut at_stake) = (0, 0);
+        let (mut bytes, mut at_stake) = (retention.untiered_bytes, 0);
         for extent in Extent::from_offset(&extents, start).iter().rev() {
             bytes += extent.bytes;
             if extent.end.position() <= local.start

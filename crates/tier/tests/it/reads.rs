@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use env::{Clock, Env, race};
 use flow::wait::within;
-use metadata::bucket::{Head, IndexRef, ObjectId};
+use metadata::bucket::{Head, HeadChange, IndexRef, ObjectId};
 use ottla_tier::format::Manifest;
-use ottla_tier::{Bucket, Cache, Part, TierError};
-use types::{NextOffset, Offset, PartitionIndex, TopicPartition, Uuid};
+use ottla_tier::inventory::Inventory;
+use ottla_tier::{Bucket, Cache, LocalRetention, Part, Retention, TierError};
+use types::{NextOffset, Offset, PartitionIndex, TopicPartition, Uuid, Wall};
 use world::objects::{self, Access, BucketProfile};
 use world::{Profile, SimEnv, World};
 
@@ -154,5 +155,46 @@ fn a_damaged_download_is_never_served() {
             }
         }
         assert!(site.store.strikes()["read-damaged"] > 10);
+    });
+}
+
+#[test]
+fn retention_deletes_nothing_on_an_estimate() {
+    run(async |site: Site| {
+        let chunks = &site.manifest.chunks;
+        let limit = chunks.iter().map(|it| it.bytes).sum();
+        let start_with = async |untiered_bytes_min| {
+            let retention = Retention {
+                ms: None,
+                bytes: Some(limit),
+                untiered_bytes: limit,
+                untiered_bytes_min,
+                now: Wall(0),
+                local: LocalRetention::default(),
+            };
+            match site.cache.retain(AT, &site.head, &retention).await {
+                Ok(Some(HeadChange::Trim { start, .. })) => start,
+                other => panic!("{other:?}"),
+            }
+        };
+        assert_eq!(start_with(chunks[0].bytes - 1).await, Offset(0));
+        assert_eq!(start_with(chunks[0].bytes).await, chunks[1].from);
+    });
+}
+
+#[test]
+fn a_head_without_records_can_lose_its_manifest() {
+    run(async |site: Site| {
+        let key = Part::manifest(AT, site.head.manifest.unwrap()).key;
+        assert!(site.store.lose(&key.to_string()));
+        let bucket = &site.cache.bucket;
+        let lost = Inventory::of(bucket, AT, &site.head).await;
+        assert!(matches!(lost, Err(TierError::Broken { .. })), "{lost:?}");
+        let emptied = Head {
+            start: Offset(BLOCKS),
+            ..site.head
+        };
+        let inventory = Inventory::of(bucket, AT, &emptied).await.unwrap();
+        assert_eq!(Vec::from_iter(inventory.keys), [key]);
     });
 }
