@@ -117,12 +117,15 @@ impl Replica {
     }
 
     /// The high watermark that this follower will have when its disk is done.
+    ///
+    /// It is -1 until the leader has agreed, so that the leader responds even without news. Its fetch
+    /// session may have told everything already, before this log was opened again.
     #[must_use]
     pub fn told_high_watermark(&self) -> NextOffset {
         let told = self
             .agreed
             .map(|leader| leader.high_watermark.min(self.log_end));
-        told.map_or(self.high_watermark, |told| told.max(self.high_watermark))
+        told.map_or(NextOffset(-1), |told| told.max(self.high_watermark))
     }
 
     fn is_ahead(&self) -> bool {

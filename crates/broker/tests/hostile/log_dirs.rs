@@ -1,6 +1,7 @@
 //! Log directories: one that is full, moves between them, and logs that a node no longer needs.
 
 use env::{Clock, Disk, Env, File, OpenOptions};
+use metadata::configs::broker::RACK_AWARE_SELECTOR;
 use protocol::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::{AlterReplicaLogDirsRequest, Str};
 use types::ErrorCode;
@@ -133,6 +134,26 @@ pub fn a_leader_stays_when_its_log_moves() {
         assert!(files.contains_key(&format!("{to}/orders-0/log-state")));
         assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 2, 3]));
         cluster.fill(&topic, 1);
+    }
+}
+
+#[test]
+fn a_follower_of_a_quiet_partition_serves_its_rack_after_a_move() {
+    let settings = [("replica.selector.class", RACK_AWARE_SELECTOR)];
+    let mut cluster = Cluster::with_dirs(&settings, &["/more"]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    // It keeps the fetch session alive.
+    cluster.create("other", &[1, 2, 3]);
+    cluster.fill(&topic, 1);
+    cluster.wait(1_000);
+    // Some of these moves begin and end during one long poll.
+    for to in ["/more", "/data"].repeat(3) {
+        cluster.ask(3, move_of(&topic, to), 2);
+        cluster.wait(2_170);
+        let files = cluster.world.files(cluster.nodes[3]);
+        assert!(files.contains_key(&format!("{to}/orders-0/log-state")));
+        let answer = cluster.fetch(3, &topic, 0, "rack-3");
+        assert_eq!((answer.error_code, answer.high_watermark), (0, 1));
     }
 }
 
