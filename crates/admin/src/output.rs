@@ -251,7 +251,7 @@ impl Cell for Time {
     fn cell(&self) -> String {
         match Timestamp::from_millisecond(self.0) {
             Ok(timestamp) => timestamp
-                .to_zoned(TimeZone::system())
+                .to_zoned_datetime(TimeZone::system())
                 .strftime("%Y-%m-%dT%H:%M:%S%.3f%:z")
                 .to_string(),
             Err(_) => self.0.to_string(),

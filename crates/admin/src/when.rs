@@ -68,7 +68,7 @@ pub fn timestamp_ms(text: &str, now: Timestamp) -> Result<i64, String> {
         Ok(date) if text.len() == 10 => date.to_datetime(jiff::civil::Time::midnight()),
         _ => text.parse::<DateTime>().map_err(|_| bad())?,
     };
-    let zoned = civil.to_zoned(TimeZone::UTC).map_err(|_| bad())?;
+    let zoned = civil.to_zoned_datetime(TimeZone::UTC).map_err(|_| bad())?;
     Ok(zoned.timestamp().as_millisecond())
 }
 

@@ -58,7 +58,7 @@ fn child(dir: &Path) {
                     Ok(file) => file,
                     Err(_) => disk.open(&path, OpenOptions::CREATE).await.unwrap(),
                 };
-                for number in 0.. {
+                for number in 0..u64::MAX {
                     let mut buf = AlignedBuf::zeroed(BLOCK);
                     buf.as_mut().copy_from_slice(&block(file_number, number));
                     let at = number * BLOCK as u64;

@@ -146,7 +146,7 @@ impl Account {
     fn take_private(&self, bytes: usize) -> bool {
         let take = |used: usize| Some(used + bytes).filter(|used| *used <= PRIVATE_BYTES);
         let (set, fetch) = (Ordering::Relaxed, Ordering::Relaxed);
-        self.private.fetch_update(set, fetch, take).is_ok()
+        self.private.try_update(set, fetch, take).is_ok()
     }
 }
 

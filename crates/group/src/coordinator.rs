@@ -169,7 +169,7 @@ impl GroupCoordinator {
         let mut seed = [0u8; 32];
         self.rng.clone().fill_bytes(&mut seed);
         let term = [self.replayed, now.mono.0, now.wall.0 as u64];
-        for (bytes, number) in seed.chunks_exact_mut(8).zip(term) {
+        for (bytes, number) in seed.as_chunks_mut::<8>().0.iter_mut().zip(term) {
             for (byte, mixed_in) in bytes.iter_mut().zip(number.to_le_bytes()) {
                 *byte ^= mixed_in;
             }

@@ -267,10 +267,10 @@ impl Lines {
         };
         let lines = Lines {
             topic: Str::from(topic),
-            headers_delimiter: Some(text("headers.delimiter", "\t")?).filter(|_| has_headers),
+            headers_delimiter: has_headers.then_some(text("headers.delimiter", "\t")?),
             headers_separator: text("headers.separator", ",")?,
             headers_key_separator: text("headers.key.separator", ":")?,
-            key_separator: Some(text("key.separator", "\t")?).filter(|_| has_key),
+            key_separator: has_key.then_some(text("key.separator", "\t")?),
             null_marker: settings.take("null.marker"),
             ignores_errors,
             has_prompt: io::stdin().is_terminal() && io::stdout().is_terminal(),

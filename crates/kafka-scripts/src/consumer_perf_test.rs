@@ -209,7 +209,7 @@ impl Totals {
 }
 
 fn now() -> String {
-    jiff::Zoned::now()
+    jiff::ZonedDateTime::now()
         .strftime("%Y-%m-%d %H:%M:%S:%3f")
         .to_string()
 }

@@ -93,8 +93,8 @@ impl Started {
 
     fn settings(&self) -> Result<Settings> {
         let values = |option: &'static str| {
-            let pairs = self.serve.chunks_exact(2);
-            pairs.filter(move |it| it[0] == option).map(|it| &it[1])
+            let pairs = self.serve.as_chunks().0.iter();
+            pairs.filter_map(move |[name, value]| (name == option).then_some(value))
         };
         let pair = |text: &OsString| key_value(text.to_str()?).ok();
         let file = values("--config").next();

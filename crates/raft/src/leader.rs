@@ -266,7 +266,7 @@ impl QuorumReplica {
         let SnapshotId { end, epoch } = self.snapshot;
         if from < end || last_epoch < epoch || (from == end && last_epoch != epoch) {
             sometimes!(Common: "a replica of the quorum needs a snapshot" if end > NextOffset(0));
-            return Some(Outcome::Snapshot(self.snapshot)).filter(|_| end > NextOffset(0));
+            return (end > NextOffset(0)).then_some(Outcome::Snapshot(self.snapshot));
         }
         if from == end || mutant!("CON-46") {
             return None;

@@ -50,8 +50,8 @@ impl User {
     fn side_without_forwarding(&self) -> Option<Side> {
         match self.stage() {
             Stage::Copying | Stage::Forwarding => Some(Side::Source),
-            Stage::Switching => Some(Side::Source)
-                .filter(|_| self.plan.has_stragglers || self.plan.ending == Ending::Failover),
+            Stage::Switching => (self.plan.has_stragglers || self.plan.ending == Ending::Failover)
+                .then_some(Side::Source),
             Stage::Switched | Stage::Quiet => Some(Side::Target),
         }
     }

@@ -81,7 +81,7 @@ pub fn replay(file: &Bytes, partition: Option<&str>, tail: usize) -> Result<Flig
         flight.notes.push(format!(
             "shard {index} has panicked, but not in a step of a recorded replica: the log of the node says where"
         ));
-        focus = Some(index).filter(|_| partition.is_none());
+        focus = partition.is_none().then_some(index);
     }
     let shown = shards.iter().enumerate();
     let shown = shown.filter(|(index, _)| focus.is_none_or(|it| it == *index));

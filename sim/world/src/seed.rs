@@ -45,8 +45,8 @@ impl Mixer {
     #[must_use]
     pub fn stream(self) -> ChaCha8Rng {
         let mut key = [0u8; 32];
-        for (i, chunk) in key.chunks_exact_mut(8).enumerate() {
-            chunk.copy_from_slice(&mix(self.0, i as u64 + 1).to_le_bytes());
+        for (i, chunk) in key.as_chunks_mut().0.iter_mut().enumerate() {
+            *chunk = mix(self.0, i as u64 + 1).to_le_bytes();
         }
         ChaCha8Rng::from_seed(key)
     }
@@ -60,12 +60,10 @@ impl Hasher for Mixer {
 
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            let word = u64::from_le_bytes(chunk.try_into().expect("chunks of eight"));
-            self.0 = mix(self.0, word);
+        let (words, rest) = bytes.as_chunks();
+        for &word in words {
+            self.0 = mix(self.0, u64::from_le_bytes(word));
         }
-        let rest = chunks.remainder();
         if !rest.is_empty() {
             let mut word = [0u8; 8];
             word[..rest.len()].copy_from_slice(rest);

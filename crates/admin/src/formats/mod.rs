@@ -283,8 +283,10 @@ pub(crate) fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
         return Err(bad());
     }
     let digit = |byte: u8| (byte as char).to_digit(16).ok_or_else(bad);
-    text.chunks_exact(2)
-        .map(|pair| Ok((digit(pair[0])? * 16 + digit(pair[1])?) as u8))
+    text.as_chunks::<2>()
+        .0
+        .iter()
+        .map(|&[high, low]| Ok((digit(high)? * 16 + digit(low)?) as u8))
         .collect()
 }
 

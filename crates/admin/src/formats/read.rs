@@ -304,7 +304,7 @@ fn until(input: &mut impl BufRead, end: &[u8], last: bool) -> io::Result<Option<
             return Ok(Some(field));
         }
         if read == 0 {
-            return Ok(Some(checked(field)?).filter(|_| last));
+            return Ok(last.then_some(checked(field)?));
         }
     }
 }

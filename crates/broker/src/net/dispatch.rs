@@ -363,6 +363,7 @@ pub(crate) async fn dispatch<E: Env>(
 const COPIES: usize = 3;
 
 /// Decodes a body, and reserves memory for its decoded form. Surplus bytes after the body are ignored.
+#[expect(clippy::result_large_err, reason = "every handler returns a `Reply`")]
 pub(crate) async fn decode<M: Message, E: Env>(
     call: &mut Call<'_, E>,
     body: &Reader,

@@ -18,14 +18,13 @@ pub fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     const R: u32 = 24;
     let mut hash = 0x9747_b28c ^ data.len() as u32;
-    let mut chunks = data.chunks_exact(4);
-    for chunk in &mut chunks {
-        let mut k = u32::from_le_bytes(chunk.try_into().expect("chunks of four bytes"));
+    let (chunks, rest) = data.as_chunks();
+    for &chunk in chunks {
+        let mut k = u32::from_le_bytes(chunk);
         k = k.wrapping_mul(M);
         k ^= k >> R;
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let rest = chunks.remainder();
     if !rest.is_empty() {
         for (i, byte) in rest.iter().enumerate() {
             hash ^= u32::from(*byte) << (8 * i);

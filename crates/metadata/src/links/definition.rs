@@ -180,7 +180,7 @@ impl Definition {
     pub fn groups(&self) -> Selection {
         let expression = self.groups.as_deref().unwrap_or("(?s).*");
         Selection {
-            included: compiled(Some(expression).filter(|_| self.copies(Part::Groups))),
+            included: compiled(self.copies(Part::Groups).then_some(expression)),
             excluded: None,
         }
     }

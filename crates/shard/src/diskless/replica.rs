@@ -68,11 +68,12 @@ impl Pointed {
             self.runs.retain(|it| merged_end.is_before(it.end));
         }
         if self.runs.len() == RUNS_MAX {
-            let joined = self.runs.chunks_exact(2).map(|pair| Run {
-                from: pair[0].from,
-                end: pair[1].end,
-                bytes: pair[0].bytes + pair[1].bytes,
-                is_cut: pair[0].is_cut || pair[1].is_cut,
+            let (pairs, _) = self.runs.as_chunks();
+            let joined = pairs.iter().map(|[first, second]| Run {
+                from: first.from,
+                end: second.end,
+                bytes: first.bytes + second.bytes,
+                is_cut: first.is_cut || second.is_cut,
             });
             self.runs = joined.collect();
         }

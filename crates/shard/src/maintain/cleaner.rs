@@ -67,7 +67,7 @@ impl Cleaner {
         let more = |passes| (passes < places).then_some(passes + 1);
         let taken = self
             .passes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, more);
         taken.is_ok().then(|| Place(self.clone()))
     }
 
@@ -78,11 +78,11 @@ impl Cleaner {
         // The conversion saturates, so a rate of 1e308 means no limit.
         let bytes = bytes.min(rate as usize);
         let cost = (bytes as f64 / rate * 1e9) as u64;
-        let after = |busy_until: u64| Some(busy_until.max(now.0).saturating_add(cost));
+        let after = |busy_until: u64| busy_until.max(now.0).saturating_add(cost);
         let busy_until = self
             .busy_until
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, after);
-        (bytes, Mono(busy_until.unwrap_or_default().max(now.0)))
+            .update(Ordering::Relaxed, Ordering::Relaxed, after);
+        (bytes, Mono(busy_until.max(now.0)))
     }
 }
 

@@ -68,7 +68,7 @@ impl Checkpoint {
             body.split_off(..len)
         };
         let marker = CleanMarker::decode(part()?)?;
-        let epochs = part()?.chunks_exact(12).map(|mut entry| EpochEntry {
+        let epochs = super::entries::<12>(part()?).map(|mut entry| EpochEntry {
             epoch: LeaderEpoch(entry.get_i32()),
             start: Offset(entry.get_i64()),
         });

@@ -392,7 +392,7 @@ impl Claim {
 fn decode_waypoints(slot: &[u8], len: usize) -> Option<Vec<Waypoint>> {
     let count = u32::from_be_bytes(*slot[len..].first_chunk()?) as usize;
     let (body, rest) = slot.split_at_checked(len + 4 + 8 * count.min(WAYPOINTS_MAX))?;
-    let points = body[len + 4..].chunks_exact(8).map(|mut point| Waypoint {
+    let points = super::entries::<8>(&body[len + 4..]).map(|mut point| Waypoint {
         position: point.get_u32(),
         chain: point.get_u32(),
     });

@@ -74,7 +74,7 @@ impl EpochNote {
         let (body, rest) = note.split_at_checked(4 + 1 + ENTRY * usize::from(*note.get(4)?))?;
         let is_intact = body.starts_with(&seed.to_be_bytes())
             && rest.starts_with(&records::crc32c(body).to_be_bytes());
-        let starts = body[4 + 1..].chunks_exact(ENTRY).map(|mut it| EpochEntry {
+        let starts = super::entries::<ENTRY>(&body[4 + 1..]).map(|mut it| EpochEntry {
             epoch: LeaderEpoch(it.get_i32()),
             start: Offset(it.get_i64()),
         });

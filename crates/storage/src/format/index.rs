@@ -18,8 +18,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use records::BatchHeader;
 
 pub use self::builder::{BuilderMark, IndexBuilder};
-use crate::format::names;
 use crate::format::state::FaultyRange;
+use crate::format::{entries, names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
@@ -358,7 +358,7 @@ impl SegmentIndex {
             }
             txn_entries = decode_txns(txns)?;
         }
-        let tags: Vec<u32> = body.chunks_exact(4).map(|mut tag| tag.get_u32()).collect();
+        let tags: Vec<u32> = entries::<4>(body).map(|mut tag| tag.get_u32()).collect();
         let index = SegmentIndex {
             offsets: decode_offsets(offsets)?,
             times: decode_times(times)?,
@@ -419,9 +419,8 @@ pub fn names_txns(tags: &[u8]) -> bool {
 /// Reads `.index`. Returns `None` if the last entry is incomplete.
 #[must_use]
 pub fn decode_offsets(bytes: &[u8]) -> Option<Vec<IndexEntry>> {
-    let chunks = bytes.chunks_exact(8);
-    chunks.remainder().is_empty().then(|| {
-        chunks
+    bytes.len().is_multiple_of(8).then(|| {
+        entries::<8>(bytes)
             .map(|mut entry| IndexEntry {
                 relative_offset: entry.get_u32(),
                 position: entry.get_u32(),
@@ -433,9 +432,8 @@ pub fn decode_offsets(bytes: &[u8]) -> Option<Vec<IndexEntry>> {
 /// Reads `.timeindex`. Returns `None` if the last entry is incomplete.
 #[must_use]
 pub fn decode_times(bytes: &[u8]) -> Option<Vec<TimeEntry>> {
-    let chunks = bytes.chunks_exact(12);
-    chunks.remainder().is_empty().then(|| {
-        chunks
+    bytes.len().is_multiple_of(12).then(|| {
+        entries::<12>(bytes)
             .map(|mut entry| TimeEntry {
                 timestamp: entry.get_i64(),
                 relative_offset: entry.get_u32(),
@@ -448,11 +446,10 @@ pub fn decode_times(bytes: &[u8]) -> Option<Vec<TimeEntry>> {
 /// version 0.
 #[must_use]
 pub fn decode_txns(bytes: &[u8]) -> Option<Vec<TxnEntry>> {
-    let chunks = bytes.chunks_exact(34);
-    if !chunks.remainder().is_empty() {
+    if !bytes.len().is_multiple_of(34) {
         return None;
     }
-    chunks
+    entries::<34>(bytes)
         .map(|mut entry| {
             (entry.get_i16() == 0).then(|| TxnEntry {
                 producer_id: entry.get_i64(),

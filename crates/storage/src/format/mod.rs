@@ -31,3 +31,8 @@ pub mod proof;
 pub mod batch_meta;
 pub(crate) mod epochs;
 pub mod producer_snapshot;
+
+/// The whole entries of `N` bytes in `bytes`, each as a slice that [`bytes::Buf`] can read.
+fn entries<const N: usize>(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.as_chunks::<N>().0.iter().map(<[u8; N]>::as_slice)
+}

@@ -62,7 +62,7 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<ProducerRow>> {
     if body.len() != count.checked_mul(ENTRY)? {
         return None;
     }
-    let entries = body.chunks_exact(ENTRY).map(|mut entry| ProducerRow {
+    let entries = super::entries::<ENTRY>(body).map(|mut entry| ProducerRow {
         producer_id: ProducerId(entry.get_i64()),
         producer_epoch: ProducerEpoch(entry.get_i16()),
         last_sequence: Sequence(entry.get_i32()),

@@ -14,7 +14,7 @@ async fn a_killed_process_leaves_all_flushed_batches() {
         let (kind, directory) = order.split_once(' ').unwrap();
         let kind = KINDS[kind.parse::<usize>().unwrap()];
         let backend = kind.open(Path::new(directory)).await.unwrap();
-        for number in count_batches(&*backend).. {
+        for number in count_batches(&*backend)..u64::MAX {
             write(&*backend, number..number + 1).await;
             println!("\nflushed {number}");
         }

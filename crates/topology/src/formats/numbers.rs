@@ -28,13 +28,16 @@ macro_rules! number {
 
 number!(
     /// A number in two bytes, as Java's `ShortSerializer` writes it.
-    Short, i16
+    Short,
+    i16
 );
 number!(
     /// A number in four bytes, as Java's `IntegerSerializer` writes it.
-    Int, i32
+    Int,
+    i32
 );
 number!(
     /// A floating-point number in eight bytes, as Java's `DoubleSerializer` writes it.
-    Double, f64
+    Double,
+    f64
 );

@@ -203,7 +203,7 @@ fn comments_follow_their_articles_across_partitions() {
         };
         assert_eq!(
             driver.get(&titled, &comment).unwrap().as_deref(),
-            Some(title).filter(|_| comment != 2)
+            (comment != 2).then_some(title)
         );
     }
 }

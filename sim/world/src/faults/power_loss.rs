@@ -316,8 +316,8 @@ fn tear(
         };
         if garbage {
             let mut noise = [0u8; SECTOR as usize];
-            for chunk in noise.chunks_exact_mut(8) {
-                chunk.copy_from_slice(&rng.word().to_le_bytes());
+            for chunk in noise.as_chunks_mut().0 {
+                *chunk = rng.word().to_le_bytes();
             }
             lost += 1;
             strikes.hit_and_tell(if is_new {

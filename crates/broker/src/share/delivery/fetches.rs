@@ -217,7 +217,7 @@ impl<E: Env> Task<E> {
             ReadDone::StillThere => self.fill_baskets(),
             ReadDone::LogStart(start) => self.skip_deleted(start),
             ReadDone::LogEnd(end) => {
-                self.fetches.log_end = Some(end).filter(|_| !self.fetches.has_news);
+                self.fetches.log_end = (!self.fetches.has_news).then_some(end);
             }
             ReadDone::Unwanted => {}
             ReadDone::TryAgain => self.fetches.end_first_looks(),
