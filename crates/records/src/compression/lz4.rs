@@ -5,7 +5,7 @@
 //! [`Blocks`] reads the frames of producers.
 
 use std::hash::Hasher;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 
 use lz4_flex::block::{DecompressError, decompress_into};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
@@ -36,7 +36,7 @@ pub(super) fn compress(data: &[u8]) -> Vec<u8> {
     encoder
         .write_all(data)
         .expect("writing to memory does not fail");
-    encoder.finish().expect("writing to memory does not fail")
+    finish(encoder).expect("writing to memory does not fail")
 }
 
 pub(super) fn writer<W: Write>(out: W) -> FrameEncoder<W> {
@@ -44,6 +44,12 @@ pub(super) fn writer<W: Write>(out: W) -> FrameEncoder<W> {
         .block_size(BlockSize::Max64KB)
         .block_mode(BlockMode::Independent);
     FrameEncoder::with_frame_info(info, out)
+}
+
+/// Without the flush, the encoder adds the size of the content to a frame of one block, which Java's client does not.
+pub(super) fn finish<W: Write>(mut encoder: FrameEncoder<W>) -> io::Result<W> {
+    encoder.flush()?;
+    Ok(encoder.finish()?)
 }
 
 /// Whether the blocks of a frame depend on each other. The Java consumer cannot read such a batch
@@ -215,7 +221,7 @@ mod tests {
                 .content_checksum(true);
             let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
             encoder.write_all(&content).unwrap();
-            let mut frame = encoder.finish().unwrap();
+            let mut frame = finish(encoder).unwrap();
             let header = header_with_smaller_blocks(&frame).unwrap();
             let mut smaller = FrameDecoder::new(header.chain(&frame[7..]));
             assert_eq!(
@@ -225,6 +231,14 @@ mod tests {
             assert_eq!(decompress(&frame, 1 << 20), Ok(content));
             frame[6] ^= 1;
             assert!(decompress(&frame, 1 << 20).is_err());
+        }
+    }
+
+    #[test]
+    fn frames_have_the_header_of_the_java_client() {
+        for size in [0, 10, 300_000] {
+            let frame = compress(&vec![7; size]);
+            assert_eq!(frame[..7], [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82]);
         }
     }
 

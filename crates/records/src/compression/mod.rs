@@ -151,7 +151,7 @@ pub(crate) fn compress_into<E>(
         Codec::Lz4 => {
             let mut writer = lz4::writer(out);
             write(&mut writer)?;
-            writer.finish().expect(INFALLIBLE);
+            lz4::finish(writer).expect(INFALLIBLE);
         }
         Codec::Zstd => {
             let mut writer = zstd::writer(level, size, out).expect(INFALLIBLE);
