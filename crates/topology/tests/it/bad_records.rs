@@ -82,7 +82,8 @@ fn a_dead_letter_undoes_all_other_effects() {
     let facts = ["topic", "partition", "offset", "exception"]
         .map(|name| header(&dead, &format!("__streams.errors.{name}")));
     assert_eq!(facts, ["in", "0", "2", "try_map_values-13"]);
-    assert!(header(&dead, "__streams.errors.message").contains("out of range"));
+    let cause = u32::try_from(-5_i64).unwrap_err().to_string();
+    assert!(header(&dead, "__streams.errors.message").contains(&cause));
 }
 
 #[test]
