@@ -20,7 +20,7 @@ function say(word, name, detail) {
 
 /** The libraries in the repository are those of the lock file. Only an import and a comment differ. */
 function librariesAreUnchanged() {
-  const copies = { preact: "preact/dist/preact.module.js", hooks: "preact/hooks/dist/hooks.module.js", htm: "htm/dist/htm.module.js" };
+  const copies = { preact: "preact/dist/preact.mjs", hooks: "preact/hooks/dist/hooks.mjs", htm: "htm/dist/htm.module.js" };
   for (const [name, source] of Object.entries(copies)) {
     const published = readFileSync(`${MODULES}/${source}`, "utf8").replace('from"preact"', 'from"./preact.js"').replace(/^\/\/# sourceMappingURL.*\n?/m, "");
     const ours = readFileSync(new URL(`../../crates/console/web/vendor/${name}.js`, import.meta.url), "utf8");
