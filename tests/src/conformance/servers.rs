@@ -33,7 +33,7 @@ impl Server {
         self.address
     }
 
-    /// Starts a node of Apache Kafka with empty data. `libs` keeps its jars between runs.
+    /// Starts a node of the recorded release of Apache Kafka with empty data. `libs` keeps its jars between runs.
     ///
     /// # Errors
     /// It does not start. Perhaps Java or Maven is missing.
@@ -47,6 +47,7 @@ impl Server {
         let status = Command::new(script())
             .args(["start".as_ref(), dir.as_os_str(), port.to_string().as_ref()])
             .env("KAFKA_LIBS", libs)
+            .env("KAFKA_PROFILE", "recorded")
             .env("EXTRA", extra.join("\n"))
             .stdout(Stdio::null())
             .status()
@@ -143,11 +144,11 @@ pub fn ottla_binary() -> Result<PathBuf> {
     if let Some(binary) = std::env::var_os("OTTLA_BIN") {
         return Ok(binary.into());
     }
-    // target/PROFILE/deps/this-program
+    // A program is in target/PROFILE, and a test is deep in target/PROFILE/build.
     let me = std::env::current_exe()?;
     let profile_dir = me
         .ancestors()
-        .find(|dir| dir.file_name().is_some_and(|name| name != "deps") && dir.is_dir())
+        .find(|dir| dir.join("build").is_dir())
         .context("this program is in a target directory")?;
     let target = profile_dir.parent().context("a target directory")?;
     let profile = match profile_dir.file_name().and_then(|name| name.to_str()) {
