@@ -14,7 +14,7 @@ class Progress(NamedTuple):
     seconds: float
     cpu_seconds: float
 
-    def since(self, earlier: "Progress") -> "Progress":
+    def since(self, earlier: Progress) -> Progress:
         return Progress(*(a - b for a, b in zip(self, earlier)))
 
 

@@ -66,7 +66,7 @@ def execute(command: list[Any], text: str = "", code: int = 0, variables: dict[s
 class Site(Cluster):
     """A cluster with a registry on each node."""
 
-    def launch(self, count: int = 1, is_unchanged: bool = False) -> "Site":
+    def launch(self, count: int = 1, is_unchanged: bool = False) -> Site:
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.url = self.urls[0]
         for url in self.urls:
