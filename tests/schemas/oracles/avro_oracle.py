@@ -151,10 +151,7 @@ def pair(rng: random.Random) -> dict[str, str]:
 
 def java_verdicts(questions: list[dict[str, Any]], work: pathlib.Path) -> list[list[str]]:
     jars = work / "jars"
-    if not (jars / ".complete").exists():
-        fetch = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={jars}"]
-        subprocess.run(["mvn", "-q", "-B", "-f", HERE / "pom.xml", *fetch], check=True)
-        (jars / ".complete").touch()
+    subprocess.run(["bash", HERE.parents[1] / "peers/jars.sh", HERE / "pom.xml", jars], check=True)
     flags = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dslf4j.internal.verbosity=ERROR"]
     lines = "".join(f"{it['reader']}\t{it['writer']}\n" for it in questions)
     command = ["java", *flags, "-cp", f"{jars}/*", HERE / "AvroVerdicts.java"]

@@ -147,7 +147,7 @@ def document(rng: random.Random, depth: int) -> Any:
     return {name: document(rng, depth - 1) for name in rng.sample(NAMES + ["x", "aa", "z"], rng.randint(0, 3))}
 
 
-def hypothesis_documents(schema: Any, seed: int) -> list[Any]:
+def hypothesis_documents(schema: Any, seed: int, cpu_seconds: float = HYPOTHESIS_CPU_SECONDS) -> list[Any]:
     """hypothesis-jsonschema knows neither draft 2020-12 nor recursion."""
     documents = []
     if "$schema" in schema or '"$ref": "#"' in json.dumps(schema):
@@ -167,7 +167,7 @@ def hypothesis_documents(schema: Any, seed: int) -> list[Any]:
     interrupts = []
     signal.signal(signal.SIGVTALRM, interrupt)
     try:
-        signal.setitimer(signal.ITIMER_VIRTUAL, HYPOTHESIS_CPU_SECONDS, HYPOTHESIS_CPU_SECONDS)
+        signal.setitimer(signal.ITIMER_VIRTUAL, cpu_seconds, cpu_seconds)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             collect()
@@ -196,6 +196,9 @@ def overlaps(error: Any) -> bool:
 def run(rng: random.Random, cases: int, ask: Callable[[list[Any]], list[Any]], _work: pathlib.Path) -> tuple[str, list[str], list[Any]]:
     # An interrupt inside a finalizer is lost, and the timer repeats it.
     sys.unraisablehook = lambda it: it.exc_type is OutOfTime or sys.__unraisablehook__(it)
+    # The first use builds tables, which takes longer than one schema may.
+    if not hypothesis_documents({"type": "object"}, 0, cpu_seconds=60):
+        raise RuntimeError("hypothesis generates no documents")
     questions = [pair(rng) for _ in range(cases)]
     counts, failures, sample = collections.Counter(), [], []
     for question, ours in zip(questions, ask(questions), strict=True):
@@ -219,6 +222,8 @@ def run(rng: random.Random, cases: int, ask: Callable[[list[Any]], list[Any]], _
         failures += [it + shown for it in wrong[:1]]
         if (ours["compatible"] or ours["examples"]) and len(sample) < 100 and 150 < len(shown) < 600:
             sample.append({"question": question, "answer": {"compatible": ours["compatible"]}})
+    if counts["compatible"] >= 20 and not counts["hypothesis"]:
+        failures.append("no pair got documents from hypothesis: raise HYPOTHESIS_CPU_SECONDS")
     summary = (
         f"{counts['compatible']} compatible pairs with {counts['documents']} documents of their writers "
         f"({counts['hypothesis']} pairs with documents from hypothesis), {counts['refused']} refused pairs "
