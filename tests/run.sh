@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the built program: Kafka's recorded answers, kill -9, other clients, Kafka's tools, clusters.
-# Needs Python 3 and target/release/ottla, or the program that OTTLA_BIN names.
+# Needs Python 3.15 and target/release/ottla, or the program that OTTLA_BIN names.
 # Installs missing clients if possible. Otherwise it skips them and says so; with NO_SKIPS=1 they fail.
 #   tests/run.sh [PART]...      without arguments: all parts but ecosystem; `sample`: the parts that CI runs
 set -uo pipefail

@@ -171,9 +171,7 @@ class Move:
         self.bill(self.old)
 
     def mirror(self):
-        pom = jvm.PEERS / "pom.xml"
-        fetch = [clients.program("mvn", "maven"), "-q", "-B", "-f", pom, "-P", "ecosystem", "dependency:copy-dependencies"]
-        jars = clients.cached("mirror", [pom], lambda it: clients.run([*fetch, "-DincludeScope=runtime", f"-DoutputDirectory={it}"]))
+        jars = clients.mirror_maker_jars()
         self.order(self.old, 100)
         self.bill(self.old, leaving=30)
         self.type_in(*blocks("Without the old records", "console"))

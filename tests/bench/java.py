@@ -65,9 +65,7 @@ def end_to_end(side, topic, records, settings):
 
 
 def count_with_streams(side, topic, records, settings):
-    if not STREAMS_LIBS.exists():
-        copy = ["dependency:copy-dependencies", "-Pecosystem", "-DincludeScope=runtime", f"-DoutputDirectory={STREAMS_LIBS}"]
-        subprocess.run(["mvn", "-q", "-B", "-f", KAFKA_SCRIPT.with_name("pom.xml"), *copy], stdout=sys.stderr, check=True)
+    subprocess.run(["bash", KAFKA_SCRIPT.with_name("jars.sh"), KAFKA_SCRIPT.with_name("pom.xml"), STREAMS_LIBS, "ecosystem"], check=True)
     output = java(side, STREAMS_LIBS, Path(__file__).with_name("Counting.java"), side.address, topic, records, side.folder / topic, side.nodes)
     count, ns = figures(r"(\d+) records in (\d+) ns", output)
     return {"MB/s": count * RECORD_BYTES * 1e3 / ns}

@@ -14,7 +14,7 @@ sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("c
 import run as clients
 import tools
 from nodes import KafkaNode, until
-from sites import HERE, Sites, blocks, ecosystem_jars, flows, page
+from sites import HERE, Sites, blocks, flows, page
 from support import jvm
 from support.broker import binary
 from takeover import ACLS
@@ -62,7 +62,7 @@ def with_mirror(sites, records, trial):
     settings += "".join(f"{it}replication.factor = 1\n" for it in factors) + "topics = backlog\nplugin.discovery = service_load\n"
     path = sites.new.nodes[1].folder / f"mirror-{trial}.properties"
     path.write_text(settings)
-    java = ["java", "-Xmx1g", f"-Dlog4j2.configurationFile={jvm.PEERS / 'log4j2.xml'}", "-cp", f"{ecosystem_jars()}/*"]
+    java = ["java", "-Xmx1g", f"-Dlog4j2.configurationFile={jvm.PEERS / 'log4j2.xml'}", "-cp", f"{clients.mirror_maker_jars()}/*"]
     with subprocess.Popen([*java, "org.apache.kafka.connect.mirror.MirrorMaker", path], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as mirror:
         try:
             figure = copy(sites, records, [mirror])

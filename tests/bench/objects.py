@@ -185,7 +185,7 @@ def folder(args: argparse.Namespace, stack: ExitStack, data: Path, buckets: Path
 
 def fetch_plugin() -> None:
     """`LocalTieredStorage` is among Kafka's tests."""
-    [version] = re.findall(r"<kafka.version>(.*)</", (Path(__file__).resolve().parents[1] / "peers/pom.xml").read_text())
+    version, *_ = re.findall(r"<kafka.version>(.*)</", (Path(__file__).resolve().parents[1] / "peers/pom.xml").read_text())
     if not (PLUGIN / f"kafka-storage-{version}-test.jar").exists():
         artifact = f"-Dartifact=org.apache.kafka:kafka-storage:{version}:jar:test"
         subprocess.run(["mvn", "-q", "-B", "dependency:copy", artifact, f"-DoutputDirectory={PLUGIN}"], check=True)

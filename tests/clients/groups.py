@@ -195,7 +195,7 @@ def silence(group):
     group.start("go-0")
     group.settle()
     setting = ["--alter", "--group", group.name, "--add-config", "consumer.session.timeout.ms=1000"]
-    tool("kafka.admin.ConfigCommand", "--bootstrap-server", group.broker.address, *setting)
+    tool("ConfigCommand", "--bootstrap-server", group.broker.address, *setting)
     time.sleep(1)  # without one more heartbeat, the story only takes longer
     group.kill("go-0")
     group.until("empty group", lambda: group.describe()["state"] == "Empty")

@@ -83,6 +83,16 @@ def cached(name, sources, build):
     return folder
 
 
+def download_jars(pom, folder, profile=""):
+    program("mvn", "maven")
+    run(["bash", jvm.PEERS / "jars.sh", pom, folder, profile])
+
+
+def mirror_maker_jars():
+    download_jars(jvm.PEERS / "pom.xml", WORK / "mirror", "mirror")
+    return WORK / "mirror"
+
+
 def kcat():
     program("kcat", "kcat")
     return [sys.executable, HERE / "kcat" / "client.py"], {}
@@ -139,10 +149,9 @@ def go():
 
 def java(source=HERE / "java" / "Client.java", *more):
     """kafka-clients. tests/peers/kafka.sh downloads the jars."""
-    compiler = program("javac", "openjdk-17-jdk-headless")
-    if not jvm.CLASSES.exists():
-        program("mvn", "maven")
-        run(["bash", jvm.PEERS / "kafka.sh", "libs"])
+    compiler = program("javac", "openjdk-25-jdk-headless")
+    program("mvn", "maven")
+    run(["bash", jvm.PEERS / "kafka.sh", "libs"])
     jars = f"{KAFKA_LIBS}/*"
 
     def build(folder):

@@ -125,7 +125,7 @@ class Story:
         records = sum(it["end"] for it in self.cluster.ask("topic describe __transaction_state")[0]["partitions"])
         log = ("--topic", "__transaction_state", "--from-beginning", "--max-messages", records)
         formatter = ("--formatter", "org.apache.kafka.tools.consumer.TransactionLogMessageFormatter")
-        want(tool("consumer.ConsoleConsumer", *at, *log, *formatter, limit=300), r'"transactionStatus":1,"transactionPartitions":\[\{"topic"')
+        want(tool("consumer.ConsoleConsumer", *at, *log, *formatter, limit=300), r'"transactionStatus":"Ongoing","transactionPartitions":\[\{"topic"')
 
     def coordinator_killed(self):
         producer = self.producer()

@@ -1,7 +1,6 @@
 """Runs the worker of Apache Kafka, exactly-once and with Debezium's connector. It needs Java, and Maven for the first download."""
 
 import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -13,12 +12,8 @@ QUICK_START = "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"
 
 
 def download() -> None:
-    if (JARS / "complete").exists():
-        return
     for profile, folder in ("worker", "worker"), ("debezium", "plugins/debezium"):
-        copy = ["dependency:copy-dependencies", f"-P{profile}", "-DincludeScope=runtime", f"-DoutputDirectory={JARS / folder}"]
-        subprocess.run(["mvn", "-q", "-B", "-f", POM, *copy], stdout=sys.stderr, check=True)
-    (JARS / "complete").touch()
+        subprocess.run(["bash", ROOT / "tests/peers/jars.sh", POM, JARS / folder, profile], check=True)
 
 
 class JavaWorker(Worker):

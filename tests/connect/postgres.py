@@ -109,9 +109,6 @@ def compare_with_recorded(ours: list[Json]) -> None:
             # A column that can be null has no default, because a converter would write the default for a null.
             if field["field"] == "nullable":
                 del field["default"]
-            # An array of an enum can contain nulls.
-            if field["field"] == "moods":
-                field["items"]["optional"] = True
             # A sink can tell json from jsonb.
             if (event["table"], field["field"]) == ("texts", "j"):
                 field["parameters"] = {"__ottla.type": "json"}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Sends one script of requests to a worker, and compares the responses with those of Java's worker 4.3.1.
+"""Sends one script of requests to a worker, and compares the responses with those of Java's worker 4.4.0.
 
   rest.py             compares with rest.jsonl
   rest.py --record    writes rest.jsonl, and needs Java and Maven

@@ -27,18 +27,19 @@ nodes.LIMIT = 400  # a worker of Connect can need minutes to start on a busy mac
 
 # What a story needs: a file of Maven, its profile, and our job.
 KAFKA = (PEERS / "pom.xml", "ecosystem", HERE / "WordCount.java")
+MIRROR = (PEERS / "pom.xml", "mirror")
 FLINK = (HERE / "pom.xml", "flink", HERE / "FlinkCount.java")
 SPARK = (HERE / "pom.xml", "spark", HERE / "SparkWords.java")
-STORIES = {"streams": KAFKA, "streams_group": KAFKA, "connect": KAFKA, "mirror": KAFKA, "flink": FLINK, "spark": SPARK}
+STORIES = {"streams": KAFKA, "streams_group": KAFKA, "connect": KAFKA, "mirror": MIRROR, "flink": FLINK, "spark": SPARK}
 
 
-def install(pom, profile, job):
+def install(pom, profile, *jobs):
     def build(folder):
-        fetch = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
-        clients.run([clients.program("mvn", "maven"), "-q", "-B", "-f", pom, "-P", profile, *fetch])
-        clients.run([clients.program("javac", "openjdk-17-jdk-headless"), "-proc:none", "-d", folder, "-cp", f"{folder}/*", job])
+        clients.download_jars(pom, folder, profile)
+        for job in jobs:
+            clients.run([clients.program("javac", "openjdk-25-jdk-headless"), "-proc:none", "-d", folder, "-cp", f"{folder}/*", job])
 
-    return clients.cached(profile, [pom, job], build)
+    return clients.cached(profile, [pom, *jobs], build)
 
 
 def until(what, look):

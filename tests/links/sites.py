@@ -39,12 +39,11 @@ def blocks(text, language):
 
 
 def ecosystem_jars():
-    """Kafka Streams and MirrorMaker, with the word count of tests/ecosystem."""
+    """Kafka Streams, with the word count of tests/ecosystem."""
     pom, job = jvm.PEERS / "pom.xml", HERE.parent / "ecosystem" / "WordCount.java"
 
     def build(folder):
-        fetch = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
-        clients.run([clients.program("mvn", "maven"), "-q", "-B", "-f", pom, "-P", "ecosystem", *fetch])
+        clients.download_jars(pom, folder, "ecosystem")
         clients.run(["javac", "-proc:none", "-d", folder, "-cp", f"{folder}/*", job])
 
     return clients.cached("ecosystem", [pom, job], build)

@@ -4,8 +4,8 @@
 #   kafka.sh start DIR PORT [N]   format DIR and start N nodes on 127.0.0.1:PORT, PORT + 2, ... (controllers: one port higher)
 #   kafka.sh tool CLASS ARG...    run a tool, such as org.apache.kafka.tools.TopicCommand --list ...
 #   kafka.sh stop DIR             stop the nodes in DIR
-# Needs Java 17 or later and Maven. Variables: KAFKA_LIBS (folder for the jars; default: target/peers/kafka), HEAP (heap size;
-# default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties; {id} is the node), LISTEN and ADVERTISE
+# Needs Java 25 and Maven. Variables: KAFKA_LIBS (folder for the jars; default: target/peers/kafka), KAFKA_PROFILE (of pom.xml),
+# HEAP (default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties; {id} is the node), LISTEN and ADVERTISE
 # (other addresses for clients and followers), SECURITY (their protocol; default: PLAINTEXT), WRAP (a command around each node; {id} as above).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -16,11 +16,7 @@ logging="-Dlog4j2.configurationFile=$here/log4j2.xml"
 usage() { sed -n '2,9s/^# *//p' "$0" >&2; exit 2; }
 
 fetch() {
-  if [ ! -e "$libs/.complete" ]; then
-    mkdir -p "$libs"
-    mvn -q -B -f "$here/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$libs"
-    touch "$libs/.complete"
-  fi
+  bash "$here/jars.sh" "$here/pom.xml" "$libs" "${KAFKA_PROFILE:-}"
   [ -e "$libs/classes.jsa" ] && return
   # An archive of the common classes halves the time of a start. This run finds no broker.
   local new=$libs/classes.$$

@@ -6,8 +6,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka.version>4.3.1</kafka.version>
-    <log4j.version>2.24.3</log4j.version>
+    <kafka.version>4.4.0</kafka.version>
+    <log4j.version>2.26.1</log4j.version>
   </properties>
   <dependencies>
     <dependency>
@@ -33,6 +33,13 @@
     </dependency>
   </dependencies>
   <profiles>
+    <!-- The release whose output tests/conformance and tests/scripts hold. Ottla follows its behaviour. -->
+    <profile>
+      <id>recorded</id>
+      <properties>
+        <kafka.version>4.3.1</kafka.version>
+      </properties>
+    </profile>
     <!-- For tests/ecosystem. -->
     <profile>
       <id>ecosystem</id>
@@ -47,6 +54,15 @@
           <artifactId>connect-file</artifactId>
           <version>${kafka.version}</version>
         </dependency>
+      </dependencies>
+    </profile>
+    <!-- MirrorMaker 2, with the jars of its own release. -->
+    <profile>
+      <id>mirror</id>
+      <properties>
+        <kafka.version>4.3.2</kafka.version>
+      </properties>
+      <dependencies>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-mirror</artifactId>

@@ -16,7 +16,7 @@ from support.broker import WORK
 from tools import Wrong
 
 SOURCE = Path(__file__).resolve().parent / "Race.java"
-AMQP_CLIENT = "com.rabbitmq:amqp-client:5.25.0"
+AMQP_CLIENT = "com.rabbitmq:amqp-client:5.39.0"
 # Debian's /usr/sbin/rabbitmq-server would change to the user and the folders of the system's service.
 RABBITMQ = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
 DELIVERY_LIMIT = 5

@@ -2,7 +2,7 @@
 # Kafka's scripts, from its jars. `kafka.sh install DIR` links their names to this file.
 set -euo pipefail
 peers=$(dirname "$(realpath "$0")")/../peers
-libs=${KAFKA_LIBS:-$peers/../../target/peers/kafka}
+libs=${KAFKA_LIBS:-$peers/../../target/peers/recorded}
 tools=org.apache.kafka.tools
 declare -A classes=(
   [acls]=$tools.AclCommand
@@ -33,5 +33,5 @@ java=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xlog:disable -Dlog
 if [ "$name" != kafka ]; then
   exec "${java[@]}" -XX:SharedArchiveFile="$libs/classes.jsa" "${classes[${name#kafka-}]}" "$@"
 fi
-"$peers/kafka.sh" libs
+KAFKA_LIBS=$libs KAFKA_PROFILE=recorded "$peers/kafka.sh" libs
 for name in "${!classes[@]}"; do ln -s "$(realpath "$0")" "$2/kafka-$name.sh"; done

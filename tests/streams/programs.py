@@ -34,11 +34,10 @@ def java(source: Path, folder: Path, flags: list[str]) -> list[str]:
     """The command that starts a JVM with Kafka Streams and the compiled `source`. Its temporary files go to `folder`."""
 
     def fetch(jars: Path) -> None:
-        goal = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={jars}"]
-        clients.run([clients.program("mvn", "maven"), "-q", "-B", "-f", HERE / "pom.xml", *goal])
+        clients.download_jars(HERE / "pom.xml", jars)
 
     def build(classes: Path) -> None:
-        javac = [clients.program("javac", "openjdk-17-jdk-headless"), *(f"-J{flag}" for flag in FAST_START)]
+        javac = [clients.program("javac", "openjdk-25-jdk-headless"), *(f"-J{flag}" for flag in FAST_START)]
         clients.run([*javac, "-proc:none", "-d", classes, "-cp", f"{jars}/*", source])
 
     jars = clients.cached("streams-jars", [HERE / "pom.xml"], fetch)

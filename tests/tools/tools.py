@@ -102,7 +102,7 @@ class Session:
     def config_command(self):
         """Sets, shows and deletes settings of topics and brokers, also invalid ones."""
         tool("TopicCommand", *self.at, "--create", "--topic", "configured", "--partitions", 1)
-        configs = ("kafka.admin.ConfigCommand", *self.at)
+        configs = ("ConfigCommand", *self.at)
         entity = ("--entity-type", "topics", "--entity-name", "configured")
         want(
             tool(*configs, *entity, "--alter", "--add-config", "retention.ms=7200000,max.message.bytes=65536"),
@@ -137,8 +137,7 @@ class Session:
             r"ApiVersions\(18\): 0 to \d \[usable: \d\]",
             r"CreateTopics\(19\): 2 to 7 \[usable: 7\]",
         )
-        # The tools of Kafka 4.3 do not know the two APIs that 4.4 adds.
-        lack(out, r"UNKNOWN\((?!9[34]\))")
+        lack(out, r"UNKNOWN\(")
         if len(re.findall(r"\[usable: \d+\]", out)) < 30:
             raise Wrong(f"fewer than 30 usable APIs: {out}")
 
@@ -353,7 +352,7 @@ def dump(results, broker):
                 wrong.append(str(error)[-900:])
                 continue
             batches += out.count("baseOffset:")
-            # DumpLogSegments 4.3.1 reports this for all segments except the first, also for Kafka's own logs.
+            # DumpLogSegments reports this for all segments except the first, also for Kafka's own logs.
             out = re.sub(r"^Non-consecutive offsets in .*/0*(\d+)\.log\n  -1 is followed by \1$", "", out, flags=re.M)
             out = re.sub(r"^Non-consecutive offsets in .*/compacted-0/.*", "", out, flags=re.M)
             wrong += re.findall(
@@ -429,10 +428,9 @@ def main():
     if not shutil.which("java"):
         results.skip("all of Kafka's tools", "java is not installed")
         return results.close()
-    if not jvm.CLASSES.exists():
-        if subprocess.run(["bash", PEERS / "kafka.sh", "libs"], check=False).returncode:
-            results.skip("all of Kafka's tools", "their jars could not be fetched with Maven")
-            return results.close()
+    if subprocess.run(["bash", PEERS / "kafka.sh", "libs"], check=False).returncode:
+        results.skip("all of Kafka's tools", "their jars could not be fetched with Maven")
+        return results.close()
     broker = Broker("tools", settings=["group.initial.rebalance.delay.ms=100", "log.cleaner.backoff.ms=200"]).start()
     session = Session(broker)
     steps = [

@@ -36,8 +36,8 @@ public class Differential {
     }
 
     public static void main(String[] args) throws Exception {
-        if (Runtime.version().feature() < 21) {
-            throw new IllegalStateException("Older versions write other floats. Set JAVA_HOME to Java 21 or later.");
+        if (Runtime.version().feature() < 25) {
+            throw new IllegalStateException("The cases are recorded with Java 25. Set JAVA_HOME to it.");
         }
         var in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
         var out = new BufferedWriter(new OutputStreamWriter(System.out, UTF_8));

@@ -2,7 +2,7 @@
 # Compares Ottla's converters and transforms with those of Kafka Connect and Debezium, on random records.
 #   run.sh [COUNT [FIRST_SEED]]   run COUNT cases (default: 10000, from seed 0) in Java and in Ottla
 #   run.sh record                 write the 600 cases that `cargo test -p ottla-connect-data` replays
-# Needs Java 21 or later, Maven and Python. Variables: JAVA_HOME, CONNECT_LIBS (folder for the jars; default: target/peers/transforms).
+# Needs Java 25, Maven and Python. Variables: JAVA_HOME, CONNECT_LIBS (folder for the jars; default: target/peers/transforms).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
@@ -14,11 +14,7 @@ case ${1:-} in
   *) count=${1:-10000} first=${2:-0} cases=$root/target/connect-differential.jsonl.gz ;;
 esac
 
-if [ ! -e "$libs/.complete" ]; then
-  mkdir -p "$libs"
-  mvn -q -B -f "$here/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$libs"
-  touch "$libs/.complete"
-fi
+bash "$root/tests/peers/jars.sh" "$here/pom.xml" "$libs"
 
 scratch=$(mktemp)
 trap 'rm -f "$scratch"' EXIT

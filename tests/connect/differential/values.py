@@ -89,7 +89,7 @@ def scalar(rng: Random, kind: str) -> Any:
         code, size = ("f", 4) if kind == "float" else ("d", 8)
         any_float = struct.unpack(code, rng.randbytes(size))[0]
         usual = round(rng.uniform(-1000, 1000), rng.randrange(4)) * 10.0 ** rng.choice([0, 0, 0, -6, 4, 20])
-        return any_float if math.isfinite(any_float) and rng.random() < 0.4 else usual
+        return any_float if math.isfinite(any_float) and rng.random() < 0.4 else usual or 0.0  # Java reads -0.0 as 0.0.
     choices = {
         "boolean": lambda: rng.random() < 0.5,
         "string": lambda: rng.choice(TEXTS),

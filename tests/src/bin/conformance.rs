@@ -131,7 +131,7 @@ fn with_kafka(
     mut done: impl FnMut(Session, Vec<Answers>) -> Result<()>,
 ) -> Result<()> {
     let libs = std::env::var_os("OTTLA_KAFKA_LIBS")
-        .map_or_else(|| root().join("target/peers/kafka"), PathBuf::from);
+        .map_or_else(|| root().join("target/peers/recorded"), PathBuf::from);
     let mut shared = None;
     for session in sessions(wanted)? {
         let own;

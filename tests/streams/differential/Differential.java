@@ -202,7 +202,8 @@ public class Differential {
             case "join_global":
                 GlobalKTable<String, String> global = input(it, 1);
                 var values = stream(it).filter((k, v) -> v != null);
-                return how.equals("inner") ? values.join(global, (k, v) -> keyOf(v), keyedJoin) : values.leftJoin(global, (k, v) -> keyOf(v), keyedJoin);
+                ValueJoinerWithStreamAndMappedKey<String, String, String, String, String> globalJoin = (k, _, own, row) -> keyedJoin.apply(k, own, row);
+                return how.equals("inner") ? values.join(global, (_, v) -> keyOf(v), globalJoin) : values.leftJoin(global, (_, v) -> keyOf(v), globalJoin);
             case "join_stream":
                 KStream<String, String> right = input(it, 1);
                 var within = JoinWindows.ofTimeDifferenceAndGrace(Duration.ZERO, millis(it.get("grace")))

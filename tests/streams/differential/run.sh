@@ -2,7 +2,7 @@
 # Compares Ottla's operators with those of Kafka Streams, on random topologies.
 #   run.sh [COUNT [FIRST_SEED]]   run COUNT cases (default: 2000, from seed 0) in Java's test driver and in Ottla's
 #   run.sh record                 write the 200 cases that `cargo test -p ottla-topology` replays
-# Needs Java 17 or later, Maven and Python. Variable: STREAMS_LIBS (folder for the jars; default: target/peers/streams).
+# Needs Java 25, Maven and Python. Variable: STREAMS_LIBS (folder for the jars; default: target/peers/streams).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
@@ -14,11 +14,7 @@ case ${1:-} in
   *) count=${1:-2000} first=${2:-0} cases=$root/target/streams-differential.jsonl.gz ;;
 esac
 
-if [ ! -e "$libs/.complete" ]; then
-  mkdir -p "$libs"
-  mvn -q -B -f "$here/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$libs"
-  touch "$libs/.complete"
-fi
+bash "$root/tests/peers/jars.sh" "$here/pom.xml" "$libs"
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
