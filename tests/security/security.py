@@ -129,9 +129,8 @@ def tools(site):
     jvm = shlex.join(java()[0][:-1])
 
     def tool(name, arguments, says=""):
-        package = "kafka.admin" if name == "Config" else "org.apache.kafka.tools"
         connection = "--bootstrap-server localhost:9092 --command-config admin.properties"
-        return site.run(f"{jvm} {package}.{name}Command {connection} {arguments}", says)
+        return site.run(f"{jvm} org.apache.kafka.tools.{name}Command {connection} {arguments}", says)
 
     def login(name, options):
         site.write(name, "security.protocol=SASL_SSL", TRUST, "sasl.mechanism=SCRAM-SHA-512", f"{SCRAM} {options};")
