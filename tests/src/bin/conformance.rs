@@ -70,7 +70,10 @@ fn command() -> Result<()> {
         "verify" => {
             let mut count = 0;
             with_kafka(&schemas, rest, |session, answers| {
-                count += report(&compare(&session, &answers)?);
+                let mut differences = compare(&session, &answers)?;
+                // Kafka need not give the answers that were recorded from Ottla.
+                differences.retain(|it| !it.own);
+                count += report(&differences);
                 Ok(())
             })?;
             if count > 0 {
