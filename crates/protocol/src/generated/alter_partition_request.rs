@@ -103,6 +103,8 @@ pub struct PartitionData {
     pub ottla_log_report: OttlaLogReport,
     /// `bytes`, in versions 3+; tag 10001.
     pub ottla_head: Bytes,
+    /// `OttlaLineage`, in versions 3+; tag 10002.
+    pub ottla_lineage: OttlaLineage,
 }
 
 impl PartitionData {
@@ -123,11 +125,13 @@ impl PartitionData {
         let partition_epoch = r.i32()?;
         let mut ottla_log_report = OttlaLogReport::default();
         let mut ottla_head = Bytes::new();
+        let mut ottla_lineage = OttlaLineage::default();
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 10000 if version == 3 => ottla_log_report = OttlaLogReport::decode(r, version)?,
                 10001 if version == 3 => ottla_head = r.bytes(true)?,
+                10002 if version == 3 => ottla_lineage = OttlaLineage::decode(r, version)?,
                 _ => r.skip_tag(),
             }
         }
@@ -140,6 +144,7 @@ impl PartitionData {
             partition_epoch,
             ottla_log_report,
             ottla_head,
+            ottla_lineage,
         })
     }
 
@@ -181,10 +186,21 @@ impl PartitionData {
                 version,
             ));
         }
+        if version != 3 && self.ottla_lineage != OttlaLineage::default() {
+            return Err(EncodeError::not_in_version(
+                "PartitionData.ottla_lineage",
+                version,
+            ));
+        }
         let has_ottla_log_report =
             version == 3 && self.ottla_log_report != OttlaLogReport::default();
         let has_ottla_head = version == 3 && !self.ottla_head.is_empty();
-        w.uvarint(u32::from(has_ottla_log_report) + u32::from(has_ottla_head));
+        let has_ottla_lineage = version == 3 && self.ottla_lineage != OttlaLineage::default();
+        w.uvarint(
+            u32::from(has_ottla_log_report)
+                + u32::from(has_ottla_head)
+                + u32::from(has_ottla_lineage),
+        );
         if has_ottla_log_report {
             let mark = w.begin_tag(10000);
             self.ottla_log_report.encode(w, version)?;
@@ -193,6 +209,11 @@ impl PartitionData {
         if has_ottla_head {
             let mark = w.begin_tag(10001);
             w.bytes(&self.ottla_head, true)?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_lineage {
+            let mark = w.begin_tag(10002);
+            self.ottla_lineage.encode(w, version)?;
             w.end_tag(mark)?;
         }
         Ok(())
@@ -269,6 +290,74 @@ impl OttlaLogReport {
         w.i32(self.last_epoch);
         w.i64(self.log_end);
         w.i64(self.high_watermark);
+        w.uvarint(0);
+        Ok(())
+    }
+}
+
+/// Part of [`AlterPartitionRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OttlaLineage {
+    /// `int64`, in versions 3+.
+    pub log_start: i64,
+    /// `int32`, in versions 3+.
+    pub committed_epoch: i32,
+    /// `[]OttlaEpoch`, in versions 3+.
+    pub epochs: Vec<OttlaEpoch>,
+}
+
+impl Default for OttlaLineage {
+    fn default() -> Self {
+        Self {
+            log_start: -1,
+            committed_epoch: -1,
+            epochs: Vec::new(),
+        }
+    }
+}
+
+impl OttlaLineage {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let log_start = r.i64()?;
+        let committed_epoch = r.i32()?;
+        let epochs = r.structs(true, 13, version, OttlaEpoch::decode)?;
+        r.skip_tags()?;
+        Ok(Self {
+            log_start,
+            committed_epoch,
+            epochs,
+        })
+    }
+
+    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        w.i64(self.log_start);
+        w.i32(self.committed_epoch);
+        w.structs(&self.epochs, true, version, OttlaEpoch::encode)?;
+        w.uvarint(0);
+        Ok(())
+    }
+}
+
+/// Part of [`AlterPartitionRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct OttlaEpoch {
+    /// `int32`, in versions 3+.
+    pub epoch: i32,
+    /// `int64`, in versions 3+.
+    pub start: i64,
+}
+
+impl OttlaEpoch {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let epoch = r.i32()?;
+        let start = r.i64()?;
+        r.skip_tags()?;
+        Ok(Self { epoch, start })
+    }
+
+    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        w.i32(self.epoch);
+        w.i64(self.start);
         w.uvarint(0);
         Ok(())
     }

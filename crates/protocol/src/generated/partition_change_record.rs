@@ -31,6 +31,10 @@ pub struct PartitionChangeRecord {
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// `[]int32`, in versions 2+; may be null; tag 7; brokerId.
     pub last_known_elr: Option<Vec<i32>>,
+    /// `[]int32`, in versions 2+; may be null; tag 10000; brokerId.
+    pub ottla_uncompared: Option<Vec<i32>>,
+    /// `[]int32`, in versions 2+; may be null; tag 10001; brokerId.
+    pub ottla_given_up: Option<Vec<i32>>,
 }
 
 impl Default for PartitionChangeRecord {
@@ -47,6 +51,8 @@ impl Default for PartitionChangeRecord {
             directories: None,
             eligible_leader_replicas: None,
             last_known_elr: None,
+            ottla_uncompared: None,
+            ottla_given_up: None,
         }
     }
 }
@@ -69,6 +75,8 @@ impl Message for PartitionChangeRecord {
         let mut directories = None;
         let mut eligible_leader_replicas = None;
         let mut last_known_elr = None;
+        let mut ottla_uncompared = None;
+        let mut ottla_given_up = None;
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
@@ -83,6 +91,10 @@ impl Message for PartitionChangeRecord {
                 }
                 7 if version == 2 => last_known_elr = r.opt_numbers(true, true, Reader::i32)?,
                 8 if version >= 1 => directories = r.opt_numbers(true, true, Reader::uuid)?,
+                10000 if version == 2 => {
+                    ottla_uncompared = r.opt_numbers(true, true, Reader::i32)?
+                }
+                10001 if version == 2 => ottla_given_up = r.opt_numbers(true, true, Reader::i32)?,
                 _ => r.skip_tag(),
             }
         }
@@ -98,6 +110,8 @@ impl Message for PartitionChangeRecord {
             directories,
             eligible_leader_replicas,
             last_known_elr,
+            ottla_uncompared,
+            ottla_given_up,
         })
     }
 
@@ -123,6 +137,18 @@ impl Message for PartitionChangeRecord {
                 version,
             ));
         }
+        if version != 2 && self.ottla_uncompared.is_some() {
+            return Err(EncodeError::not_in_version(
+                "PartitionChangeRecord.ottla_uncompared",
+                version,
+            ));
+        }
+        if version != 2 && self.ottla_given_up.is_some() {
+            return Err(EncodeError::not_in_version(
+                "PartitionChangeRecord.ottla_given_up",
+                version,
+            ));
+        }
         let has_isr = self.isr.is_some();
         let has_leader = self.leader != -2;
         let has_replicas = self.replicas.is_some();
@@ -132,6 +158,8 @@ impl Message for PartitionChangeRecord {
         let has_eligible_leader_replicas = version == 2 && self.eligible_leader_replicas.is_some();
         let has_last_known_elr = version == 2 && self.last_known_elr.is_some();
         let has_directories = version >= 1 && self.directories.is_some();
+        let has_ottla_uncompared = version == 2 && self.ottla_uncompared.is_some();
+        let has_ottla_given_up = version == 2 && self.ottla_given_up.is_some();
         w.uvarint(
             u32::from(has_isr)
                 + u32::from(has_leader)
@@ -141,7 +169,9 @@ impl Message for PartitionChangeRecord {
                 + u32::from(has_leader_recovery_state)
                 + u32::from(has_eligible_leader_replicas)
                 + u32::from(has_last_known_elr)
-                + u32::from(has_directories),
+                + u32::from(has_directories)
+                + u32::from(has_ottla_uncompared)
+                + u32::from(has_ottla_given_up),
         );
         if has_isr {
             let mark = w.begin_tag(0);
@@ -227,6 +257,28 @@ impl Message for PartitionChangeRecord {
                 true,
                 "PartitionChangeRecord.directories",
                 Writer::uuid,
+            )?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_uncompared {
+            let mark = w.begin_tag(10000);
+            w.opt_numbers(
+                &self.ottla_uncompared,
+                true,
+                true,
+                "PartitionChangeRecord.ottla_uncompared",
+                Writer::i32,
+            )?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_given_up {
+            let mark = w.begin_tag(10001);
+            w.opt_numbers(
+                &self.ottla_given_up,
+                true,
+                true,
+                "PartitionChangeRecord.ottla_given_up",
+                Writer::i32,
             )?;
             w.end_tag(mark)?;
         }

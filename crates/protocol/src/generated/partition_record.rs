@@ -35,6 +35,10 @@ pub struct PartitionRecord {
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// `[]int32`, in versions 2+; may be null; tag 2; brokerId.
     pub last_known_elr: Option<Vec<i32>>,
+    /// `[]int32`, in versions 2+; may be null; tag 10000; brokerId.
+    pub ottla_uncompared: Option<Vec<i32>>,
+    /// `[]int32`, in versions 2+; may be null; tag 10001; brokerId.
+    pub ottla_given_up: Option<Vec<i32>>,
 }
 
 impl Default for PartitionRecord {
@@ -53,6 +57,8 @@ impl Default for PartitionRecord {
             directories: Vec::new(),
             eligible_leader_replicas: None,
             last_known_elr: None,
+            ottla_uncompared: None,
+            ottla_given_up: None,
         }
     }
 }
@@ -81,6 +87,8 @@ impl Message for PartitionRecord {
         };
         let mut eligible_leader_replicas = None;
         let mut last_known_elr = None;
+        let mut ottla_uncompared = None;
+        let mut ottla_given_up = None;
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
@@ -89,6 +97,10 @@ impl Message for PartitionRecord {
                     eligible_leader_replicas = r.opt_numbers(true, true, Reader::i32)?
                 }
                 2 if version == 2 => last_known_elr = r.opt_numbers(true, true, Reader::i32)?,
+                10000 if version == 2 => {
+                    ottla_uncompared = r.opt_numbers(true, true, Reader::i32)?
+                }
+                10001 if version == 2 => ottla_given_up = r.opt_numbers(true, true, Reader::i32)?,
                 _ => r.skip_tag(),
             }
         }
@@ -106,6 +118,8 @@ impl Message for PartitionRecord {
             directories,
             eligible_leader_replicas,
             last_known_elr,
+            ottla_uncompared,
+            ottla_given_up,
         })
     }
 
@@ -140,13 +154,29 @@ impl Message for PartitionRecord {
                 version,
             ));
         }
+        if version != 2 && self.ottla_uncompared.is_some() {
+            return Err(EncodeError::not_in_version(
+                "PartitionRecord.ottla_uncompared",
+                version,
+            ));
+        }
+        if version != 2 && self.ottla_given_up.is_some() {
+            return Err(EncodeError::not_in_version(
+                "PartitionRecord.ottla_given_up",
+                version,
+            ));
+        }
         let has_leader_recovery_state = self.leader_recovery_state != 0;
         let has_eligible_leader_replicas = version == 2 && self.eligible_leader_replicas.is_some();
         let has_last_known_elr = version == 2 && self.last_known_elr.is_some();
+        let has_ottla_uncompared = version == 2 && self.ottla_uncompared.is_some();
+        let has_ottla_given_up = version == 2 && self.ottla_given_up.is_some();
         w.uvarint(
             u32::from(has_leader_recovery_state)
                 + u32::from(has_eligible_leader_replicas)
-                + u32::from(has_last_known_elr),
+                + u32::from(has_last_known_elr)
+                + u32::from(has_ottla_uncompared)
+                + u32::from(has_ottla_given_up),
         );
         if has_leader_recovery_state {
             let mark = w.begin_tag(0);
@@ -171,6 +201,28 @@ impl Message for PartitionRecord {
                 true,
                 true,
                 "PartitionRecord.last_known_elr",
+                Writer::i32,
+            )?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_uncompared {
+            let mark = w.begin_tag(10000);
+            w.opt_numbers(
+                &self.ottla_uncompared,
+                true,
+                true,
+                "PartitionRecord.ottla_uncompared",
+                Writer::i32,
+            )?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_given_up {
+            let mark = w.begin_tag(10001);
+            w.opt_numbers(
+                &self.ottla_given_up,
+                true,
+                true,
+                "PartitionRecord.ottla_given_up",
                 Writer::i32,
             )?;
             w.end_tag(mark)?;
