@@ -24,12 +24,14 @@ tests:
       - {series: kafka_log_logmanager_offlinelogdirectorycount, values: 1x10}
       - {series: kafka_server_replicamanager_offlinereplicacount, values: 0x10}
       - {series: ottla_damaged_replicas, values: 1x10}
+      - {series: ottla_log_dir_kept_records, values: 1x10}
       - {series: ottla_scrape_complete, values: 0x10}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="UncleanLeaderElection", alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="DiskFull", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname=~"JournalFails|JournalInDoubt", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 2}]}
       - {expr: 'count(ALERTS{alertname="OfflineLogDirectoryCount", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="CommittedRecordsKept", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="UnusableReplicas", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="MetricsAreMissing", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
   - name: a disk fills up, and somebody guesses passwords

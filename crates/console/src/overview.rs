@@ -18,6 +18,8 @@ pub struct Overview {
     cluster: ClusterDescription,
     /// The damaged replicas of this node. It does not know those of the others.
     damaged: Vec<(i32, String)>,
+    /// The log directories of this node that have kept committed records.
+    kept: Vec<(i32, String)>,
 }
 
 impl Overview {
@@ -33,6 +35,12 @@ impl Overview {
         let damaged = damaged(&*monitor).await;
         let me = monitor.config().node_id.0;
         let damaged = Vec::from_iter(damaged.into_iter().map(|it| (me, it)));
+        let dirs = monitor
+            .dirs()
+            .await
+            .into_iter()
+            .filter(|it| it.has_kept_records);
+        let kept = Vec::from_iter(dirs.map(|it| (me, it.path.display().to_string())));
         let image = monitor.image();
         let cluster = ClusterDescription {
             cluster_id: Some(image.cluster_id().to_string()),
@@ -45,8 +53,10 @@ impl Overview {
                 &cluster,
                 quorum.as_ref(),
                 &damaged,
+                &kept,
             ),
             damaged,
+            kept,
             quorum,
             cluster,
             image,
@@ -61,6 +71,7 @@ impl Overview {
             &self.cluster,
             self.quorum.as_ref(),
             &self.damaged,
+            &self.kept,
         )
     }
 
@@ -77,12 +88,14 @@ fn judge(
     cluster: &ClusterDescription,
     quorum: Option<&Quorum>,
     damaged: &[(i32, String)],
+    kept: &[(i32, String)],
 ) -> Health {
     let min_isr = |it: &&TopicImage| (it.name.clone(), it.config.min_insync_replicas as usize);
     let min_isr = topics.iter().map(min_isr).collect();
     let topics: Vec<_> = topics.into_iter().map(topic).collect();
     let mut health = health::judge(cluster, &topics, &min_isr, quorum);
     health::add_damage(&mut health, &topics, damaged);
+    health::add_kept_records(&mut health, kept);
     health
 }
 

@@ -295,6 +295,7 @@ impl Controller {
     ) -> Result<Vec<MetadataRecord>, Refused> {
         let mut records = self.check_links_allow(target, &changes)?;
         records.extend(self.change_settings(target, changes)?);
+        self.check_durability(&records)?;
         Ok(records)
     }
 

@@ -2,17 +2,19 @@
 
 use metadata::PartitionRegistration;
 use metadata::topic::numbers;
-use partition::{Extent, Health, Report};
+use partition::{EpochEntry, Extent, Health, Lineage, Report};
 use protocol::alter_partition_request::PartitionData as Asked;
 use protocol::alter_partition_response::{PartitionData, TopicData};
 use protocol::{AlterPartitionRequest, AlterPartitionResponse};
-use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, PartitionEpoch, Uuid, sometimes};
+use types::{
+    BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, PartitionEpoch, Uuid, sometimes,
+};
 
 use crate::Controller;
 use crate::decided::RECORDS_MAX;
 use crate::draft::Draft;
 use crate::partition::IsrRequest;
-use crate::reports::Reports;
+use crate::sessions::Sessions;
 use crate::tiering::change_head;
 
 impl Controller {
@@ -20,8 +22,8 @@ impl Controller {
         &self,
         request: &AlterPartitionRequest,
         draft: &mut Draft,
-        reports: &mut Reports,
-        _: Mono,
+        sessions: &mut Sessions,
+        now: Mono,
     ) -> AlterPartitionResponse {
         let sender = BrokerId(request.broker_id);
         let mut response = AlterPartitionResponse::default();
@@ -45,11 +47,12 @@ impl Controller {
                     return answer(index, alter_isr(draft, sender, topic_id, asked));
                 };
                 let heard = draft.change(topic_id, index, |change| {
-                    change.recall(reports.of((topic_id, index), &self.image));
+                    sessions.recall(&self.image, (topic_id, index), now, change);
                     change.hear(sender, report)
                 });
                 if heard.is_ok() {
-                    reports.add((topic_id, index), sender, request.broker_epoch, report);
+                    let sender = (sender, request.broker_epoch);
+                    sessions.reports.add((topic_id, index), sender, report, now);
                 }
                 answer(index, heard)
             });
@@ -58,13 +61,21 @@ impl Controller {
                 partitions: partitions.collect(),
             });
         }
-        reports.prune(draft.image());
+        sessions.reports.prune(draft.image());
         response
     }
 }
 
 fn report_in(asked: &Asked) -> Option<Report> {
-    let log = &asked.ottla_log_report;
+    let (log, lineage) = (&asked.ottla_log_report, &asked.ottla_lineage);
+    let epochs = lineage.epochs.iter().map(|it| EpochEntry {
+        epoch: LeaderEpoch(it.epoch),
+        start: Offset(it.start),
+    });
+    let (log_start, committed_epoch) = (
+        Offset(lineage.log_start),
+        LeaderEpoch(lineage.committed_epoch),
+    );
     Some(Report {
         leader_epoch: LeaderEpoch(asked.leader_epoch),
         partition_epoch: PartitionEpoch(asked.partition_epoch),
@@ -73,6 +84,7 @@ fn report_in(asked: &Asked) -> Option<Report> {
             last_epoch: LeaderEpoch(log.last_epoch),
             log_end: NextOffset(log.log_end),
             high_watermark: NextOffset(log.high_watermark),
+            lineage: (log_start.0 >= 0).then(|| Lineage::new(log_start, committed_epoch, epochs)),
         }),
     })
 }

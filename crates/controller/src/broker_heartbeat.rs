@@ -69,14 +69,7 @@ impl Controller {
                 self.fence(draft, sessions, &[id], "it has asked for it");
             }
         } else if broker.fenced && is_caught_up {
-            draft.push(
-                BrokerRegistrationChangeRecord {
-                    fenced: -1,
-                    ..change_of(broker)
-                }
-                .into(),
-            );
-            draft.change_all(|it| !it.has_leader() && it.replicas.contains(&id), |_| ());
+            self.unfence(draft, sessions, broker, now);
         }
         let reachability = &mut sessions.reachability;
         reachability.note(&self.image, id, &request.ottla_silent_leaders, now);

@@ -66,6 +66,9 @@ impl Draft {
             if outcome.is_unclean {
                 log_unclean_election(topic, index, before, &outcome);
             }
+            for id in &outcome.old_logs {
+                log_old_log(topic, index, *id, &outcome);
+            }
             let mut record = outcome.record;
             (record.topic_id, record.partition_id) = (topic_id, index);
             self.push(record.into());
@@ -157,5 +160,20 @@ fn log_unclean_election(
         last_in_sync = ?numbers(&last_in_sync),
         "unclean election: no replica that surely has all committed records is available. \
          Records beyond the end of the new leader's log are lost"
+    );
+}
+
+fn log_old_log(topic: &TopicImage, partition: i32, broker: BrokerId, outcome: &Outcome) {
+    let end_of = |id| Some(outcome.reports.get(&id)?.extent?.log_end.0);
+    tracing::warn!(
+        event = "old_log_found",
+        topic = %topic.name,
+        partition,
+        broker = broker.0,
+        log_end = end_of(broker),
+        leader = outcome.record.leader,
+        leader_log_end = end_of(BrokerId(outcome.record.leader)),
+        "a replica lacks records that it had acknowledged, as after a restore of its disk. \
+         Another replica has them, and leads"
     );
 }

@@ -7,7 +7,7 @@ use types::{ErrorCode, Mono, knob};
 use crate::Controller;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
-use crate::reports::Reports;
+use crate::sessions::Sessions;
 use crate::unreachable::Reachability;
 
 const PREFERRED: i8 = 0;
@@ -23,8 +23,8 @@ impl Controller {
         &self,
         request: &ElectLeadersRequest,
         draft: &mut Draft,
-        reports: &Reports,
-        _: Mono,
+        sessions: &Sessions,
+        now: Mono,
     ) -> ElectLeadersResponse {
         let mut response = ElectLeadersResponse::default();
         if ![PREFERRED, UNCLEAN].contains(&request.election_type) {
@@ -32,8 +32,13 @@ impl Controller {
             return response;
         }
         let mut elect = |topic: &Str, partition_id: i32| {
-            let (error_code, error_message) =
-                fields(self.elect(draft, reports, topic, partition_id, request.election_type));
+            let (error_code, error_message) = fields(self.elect(
+                draft,
+                sessions,
+                (topic, partition_id),
+                request.election_type,
+                now,
+            ));
             PartitionResult {
                 partition_id,
                 error_code,
@@ -66,17 +71,17 @@ impl Controller {
     fn elect(
         &self,
         draft: &mut Draft,
-        reports: &Reports,
-        name: &str,
-        index: i32,
+        sessions: &Sessions,
+        (name, index): (&str, i32),
         election_type: i8,
+        now: Mono,
     ) -> Result<(), Refused> {
         // The name is not repeated for each partition: the client chooses its length.
         let topic = self.image.topic(name);
         let topic = topic.ok_or(Refused::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
         let elected = draft.change(topic.id, index, |change| match election_type {
             UNCLEAN => {
-                change.recall(reports.of((topic.id, index), &self.image));
+                sessions.recall(&self.image, (topic.id, index), now, change);
                 change.elect_unclean()
             }
             _ => change.elect_preferred(),

@@ -47,6 +47,7 @@ mod delegation_tokens;
 mod delete_topics;
 mod diskless;
 mod draft;
+mod durability;
 mod elect_leaders;
 mod error;
 mod files;
@@ -92,7 +93,6 @@ use state_machine::{Ask, Decision, ReplyTo, StateMachine, Ticket, With};
 use types::{BrokerId, Mono, Now};
 
 use draft::Draft;
-use reports::Reports;
 use sessions::Sessions;
 
 pub use broker_heartbeat::NO_SESSION;
@@ -139,8 +139,8 @@ apis! {
     NoteCustody(metadata::custody::Note) -> (): note_custody;
     AllocateProducerIds(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse:
         allocate_producer_ids;
-    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse: alter_partition with reports;
-    ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse: elect_leaders with reports;
+    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse: alter_partition with sessions;
+    ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse: elect_leaders with sessions;
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse:
         alter_reassignments;
     ListPartitionReassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse:
@@ -187,7 +187,6 @@ impl Request {
 #[derive(Clone, Debug, Default)]
 pub struct Soft {
     sessions: Sessions,
-    reports: Reports,
     rebalance_at: Option<Mono>,
 }
 

@@ -12,6 +12,7 @@ use types::{BrokerId, Mono, sometimes};
 use crate::Controller;
 use crate::draft::Draft;
 use crate::files::RollCall;
+use crate::reports::Reports;
 use crate::stalls::Stalls;
 use crate::unreachable::Reachability;
 
@@ -27,6 +28,9 @@ pub(crate) struct Sessions {
     ends: BTreeMap<BrokerId, Mono>,
     /// The offset at which this controller last fenced each broker.
     fenced_at: BTreeMap<BrokerId, i64>,
+    /// When this controller last unfenced each broker.
+    unfenced_at: BTreeMap<BrokerId, Mono>,
+    pub reports: Reports,
     pub reachability: Reachability,
     pub stalls: Stalls,
     pub roll_call: RollCall,
@@ -36,6 +40,16 @@ impl Sessions {
     /// A session lasts until its timer has fired. That timer waits after a pause of the controller.
     pub fn is_alive(&self, id: BrokerId) -> bool {
         self.ends.contains_key(&id)
+    }
+
+    /// Whether the broker runs, and has not been unfenced since it registered.
+    pub fn is_starting(&self, broker: &BrokerRegistration) -> bool {
+        let is_new = (self.fenced_at.get(&broker.id)).is_none_or(|at| *at < broker.epoch);
+        broker.fenced && is_new && self.is_alive(broker.id)
+    }
+
+    pub fn unfenced_at(&self, id: BrokerId) -> Option<Mono> {
+        self.unfenced_at.get(&id).copied()
     }
 
     pub fn end(&mut self, id: BrokerId) {
@@ -95,6 +109,34 @@ impl Controller {
             sometimes!(Common: "the controller has evidence that a broker is gone");
             sessions.end(request.broker);
             self.fence(draft, sessions, &[request.broker], "its process is gone");
+        }
+    }
+
+    /// The broker can lead from now on, so its partitions without a leader may get one.
+    pub(crate) fn unfence(
+        &self,
+        draft: &mut Draft,
+        sessions: &mut Sessions,
+        broker: &BrokerRegistration,
+        now: Mono,
+    ) {
+        let record = BrokerRegistrationChangeRecord {
+            fenced: -1,
+            ..change_of(broker)
+        };
+        draft.push(record.into());
+        sessions.unfenced_at.insert(broker.id, now);
+        let image = draft.image().clone();
+        for topic in image.topics() {
+            for (index, partition) in topic.partitions.iter() {
+                if !partition.has_leader() && partition.replicas.contains(&broker.id) {
+                    let changed = draft.change(topic.id, *index, |change| {
+                        sessions.recall(&image, (topic.id, *index), now, change);
+                        Ok(())
+                    });
+                    changed.expect("the partition exists");
+                }
+            }
         }
     }
 

@@ -70,6 +70,8 @@ fn after_a_power_loss_of_all_an_eligible_replica_leads() {
     host.start(1);
     assert_eq!(host.state(), "leader -1 elr [2, 3]");
     host.start(2);
+    host.report(1, Sound, (0, 5, 0));
+    host.report(2, Sound, (0, 5, 0));
     assert_eq!(host.state(), "leader 2 isr [2] elr [3]");
     assert_eq!(host.alter_isr(2, &[1, 2]), ErrorCode::NONE);
     assert_eq!(host.state(), "leader 2 isr [1, 2]");
@@ -83,6 +85,8 @@ fn without_syncs_a_crashed_replica_is_the_last_resort() {
     assert_eq!(host.state(), "leader -1 elr [2] last known [3]");
     let epoch = host.epoch(2);
     host.start_with(2, |it| it.previous_broker_epoch = epoch);
+    host.report(2, Sound, (0, 9, 0));
+    host.report(3, Sound, (0, 8, 0));
     assert_eq!(host.state(), "leader 2 isr [2] last known [3]");
     host.start(2);
     host.report(2, Sound, (0, 9, 0));

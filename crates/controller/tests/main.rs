@@ -4,6 +4,7 @@ mod common;
 
 mod brokers;
 mod cluster;
+mod comparison;
 mod diskless;
 mod elections;
 mod kafka_answers;

@@ -10,6 +10,8 @@ pub const FULL_LOG_DIRS: &str = "ottla.log.dirs.full";
 /// The replicas that the node knows to be damaged, or cannot use. An item is `TOPIC_ID:PARTITION`, because the user may
 /// lack the right to see the topic's name.
 pub const DAMAGED_REPLICAS: &str = "ottla.replicas.damaged";
+/// The log directories that have committed records which the leader of their partition lacks.
+pub const KEPT_RECORDS: &str = "ottla.log.dirs.kept.records";
 /// The version of the program.
 pub const VERSION: &str = "ottla.version";
 /// The connections of each listener.

@@ -84,6 +84,11 @@ pub struct PartitionRegistration {
     pub elr: Vec<BrokerId>,
     /// Replicas that would be in `elr`, but may have lost records.
     pub last_known_elr: Vec<BrokerId>,
+    /// Replicas outside the ISR whose logs were not compared with the leader's since one of them restarted. A disk can
+    /// return from a snapshot, so either log can lack committed records.
+    pub uncompared: Vec<BrokerId>,
+    /// Replicas that have not been in the ISR since an unclean election, which has given up what only they have.
+    pub given_up: Vec<BrokerId>,
     /// The leader, or [`BrokerId::NONE`].
     pub leader: BrokerId,
     pub leader_recovery_state: LeaderRecoveryState,
@@ -235,6 +240,8 @@ impl PartitionRegistration {
             directories: self.directories.clone(),
             eligible_leader_replicas: optional(&self.elr),
             last_known_elr: optional(&self.last_known_elr),
+            ottla_uncompared: optional(&self.uncompared),
+            ottla_given_up: optional(&self.given_up),
         }
     }
 
@@ -252,6 +259,8 @@ impl PartitionRegistration {
                 .as_deref()
                 .unwrap_or_default()),
             last_known_elr: ids(record.last_known_elr.as_deref().unwrap_or_default()),
+            uncompared: ids(record.ottla_uncompared.as_deref().unwrap_or_default()),
+            given_up: ids(record.ottla_given_up.as_deref().unwrap_or_default()),
             leader: BrokerId(record.leader),
             leader_recovery_state: recovery_state(record.leader_recovery_state)?,
             leader_epoch: LeaderEpoch(record.leader_epoch),
@@ -280,6 +289,9 @@ impl PartitionRegistration {
         set(&mut to.adding_replicas, &record.adding_replicas);
         set(&mut to.elr, &record.eligible_leader_replicas);
         set(&mut to.last_known_elr, &record.last_known_elr);
+        set(&mut to.uncompared, &record.ottla_uncompared);
+        set(&mut to.given_up, &record.ottla_given_up);
+        to.unmark_in_sync();
         if let Some(new) = &record.directories {
             to.directories = directories(new, to.replicas.len());
         } else if record.replicas.is_some() {
@@ -308,6 +320,14 @@ impl PartitionRegistration {
         to.partition_epoch = PartitionEpoch(next);
         to.check()?;
         Ok(to)
+    }
+
+    /// Only replicas outside the ISR are uncompared or given up. This follows from each change, so it also holds with a
+    /// controller that knows neither list.
+    pub fn unmark_in_sync(&mut self) {
+        for marked in [&mut self.uncompared, &mut self.given_up] {
+            marked.retain(|id| self.replicas.contains(id) && !self.isr.contains(id));
+        }
     }
 
     /// Checks that the registration is consistent. Invariant C4 adds the rules that depend on brokers and settings.

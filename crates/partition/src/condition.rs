@@ -14,7 +14,7 @@ use crate::defect::{Defect, Membership, Remedy, Standing};
 use crate::effect::Cut;
 use crate::follower::{FetchPosition, LeaderAnswer};
 use crate::replica::{Durability, Replica};
-use crate::report::{Extent, Health, Report};
+use crate::report::{Health, Report};
 
 /// After so many disk errors at one offset, the records there count as damaged.
 const READ_FAILURES_MAX: u32 = 3;
@@ -33,6 +33,8 @@ pub struct Condition {
     is_short: bool,
     unreadable: Unreadable,
     damage: Option<Damage>,
+    /// See [`Condition::disputes`].
+    disputed_in: Option<LeaderEpoch>,
 }
 
 /// The reads that the disk has refused. Readers of one bad sector can begin at different offsets, and
@@ -129,6 +131,24 @@ impl Condition {
         }
     }
 
+    /// Whether the follower must not act on this answer, because the leader may have an old disk. It asks the controller
+    /// for a comparison instead. That cannot help if the leader has `committed` records that this log lacks.
+    pub fn disputes(
+        &mut self,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        committed: NextOffset,
+        now: Membership,
+    ) -> bool {
+        let disputes = matches!(answer, LeaderAnswer::Diverging(it) if committed <= it.end)
+            && asked.leader_epoch == now.leader_epoch
+            && now.is_uncompared
+            && !mutant!("REP-fuller-log-gives-in");
+        sometimes!(Rare: "a follower asks for a comparison before it cuts its log" if disputes);
+        self.disputed_in = disputes.then_some(now.leader_epoch);
+        disputes
+    }
+
     /// Returns what the controller must hear. `faulty` is the first offset that storage knows to be
     /// damaged. Call this after each change, and now and then, because a report can get lost.
     pub fn review(
@@ -141,11 +161,7 @@ impl Condition {
         if replica.is_offline() {
             return Defect::Unusable.report(now, None);
         }
-        let extent = Some(Extent {
-            last_epoch: replica.last_epoch().unwrap_or(LeaderEpoch::NONE),
-            log_end: replica.log_end(),
-            high_watermark: replica.high_watermark(),
-        });
+        let extent = Some(replica.extent());
         if !self.allows_role_in(now.leader_epoch) {
             sometimes!(Uncommon: "a replica has dropped appends of its epoch");
             let can_lead = self.can_go_on && faulty.is_none();
@@ -160,6 +176,9 @@ impl Condition {
         if let Some(damage) = self.damage {
             sometimes!(Uncommon: "a replica reports damage");
             return Defect::Damaged(damage.found_in).report(now, extent);
+        }
+        if self.disputed_in == Some(now.leader_epoch) && now.is_uncompared {
+            return Some(now.report(Health::Diverged, extent));
         }
         let can_return = now.standing == Standing::LastKnown
             && replica.config().durability == Durability::Synced;
@@ -245,6 +264,7 @@ mod tests {
                 standing,
                 has_other_copy: true,
                 has_successor,
+                is_uncompared: false,
             });
             assert_eq!(moved_again.allows_role_in(LeaderEpoch(4)), is_allowed);
             assert!(!moved_again.can_go_on);

@@ -6,7 +6,8 @@
 
 use types::{BrokerId, LeaderEpoch, PartitionEpoch, mutant};
 
-use crate::report::{Extent, Health, Report};
+use crate::extent::Extent;
+use crate::report::{Health, Report};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
@@ -42,6 +43,8 @@ pub struct Membership {
     pub has_other_copy: bool,
     /// Whether another replica in the ISR or the ELR is running.
     pub has_successor: bool,
+    /// Whether the leader may have been elected without a look at this log.
+    pub is_uncompared: bool,
 }
 
 impl Membership {
@@ -109,6 +112,7 @@ mod tests {
             standing,
             has_other_copy: true,
             has_successor,
+            is_uncompared: false,
         })
     }
 

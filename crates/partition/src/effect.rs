@@ -79,6 +79,17 @@ pub enum Cut {
     Restart { at: Offset },
 }
 
+impl Cut {
+    /// The log ends here at the latest.
+    #[must_use]
+    pub fn end(self) -> NextOffset {
+        match self {
+            Cut::Truncate { to } => to,
+            Cut::Restart { at } => at.end_before(),
+        }
+    }
+}
+
 /// The position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Appended {

@@ -138,6 +138,12 @@ impl Replica {
         (self.agreed).is_some_and(|leader| leader.high_watermark <= self.log_end)
     }
 
+    /// Whether this cut, which the leader's log demands, takes records that this replica knows to be committed.
+    #[must_use]
+    pub fn cuts_committed(&self, cut: Cut) -> bool {
+        cut.end().max(self.log_start.end_before()) < self.high_watermark
+    }
+
     pub(crate) fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.log.epochs.epoch_at(Offset(self.log_end.0 - 1))
     }
@@ -293,14 +299,7 @@ impl Replica {
     }
 
     fn cut(&mut self, to: NextOffset, out: &mut Vec<Effect>) {
-        if to < self.high_watermark {
-            sometimes!(Uncommon: "a follower drops committed records");
-            tracing::warn!(
-                event = "committed_records_lost",
-                partition = ?self.config.partition, from = to.0, to = self.high_watermark.0,
-                "committed records are dropped, because the leader does not have them"
-            );
-        }
+        sometimes!(Uncommon: "a follower drops committed records" if to < self.high_watermark);
         sometimes!(Uncommon: "a follower cuts before its log start"
             if to.position() < self.log_start);
         let cut = match to.position() < self.log_start {

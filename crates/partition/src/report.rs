@@ -3,7 +3,9 @@
 //! A report of a defect is a resignation. A report of a sound log ends one. While a partition has no
 //! leader, all its replicas report, so that the controller can compare their logs.
 
-use types::{LeaderEpoch, NextOffset, PartitionEpoch};
+use types::{LeaderEpoch, PartitionEpoch};
+
+use crate::extent::Extent;
 
 /// The numbers are those on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,6 +18,8 @@ pub enum Health {
     Damaged = 3,
     /// The log is gone.
     Lost = 4,
+    /// The log has records that the leader lacks, and the two were never compared. It asks for that comparison.
+    Diverged = 5,
 }
 
 impl Health {
@@ -26,19 +30,10 @@ impl Health {
             Health::Unusable,
             Health::Damaged,
             Health::Lost,
+            Health::Diverged,
         ];
         all.into_iter().find(|it| *it as i8 == number)
     }
-}
-
-/// How far a log reaches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Extent {
-    /// The epoch of the last record, or [`LeaderEpoch::NONE`].
-    pub last_epoch: LeaderEpoch,
-    pub log_end: NextOffset,
-    /// A lower bound of what is committed.
-    pub high_watermark: NextOffset,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,6 +1,6 @@
 //! The controller's side: the registrations of the brokers, and the metadata of the partition.
 
-use controller::partition::{Broker, Brokers, Change, IsrRequest, Rules, Status};
+use controller::partition::{Awaited, Broker, Brokers, Change, IsrRequest, Rules, Status};
 use metadata::{Durability, PartitionRegistration};
 use partition::{IsrChange, Membership, Report, Standing};
 use types::{BrokerId, ErrorCode, Uuid};
@@ -62,6 +62,7 @@ impl Metadata {
             // Only a lost log depends on this, and the model loses whole disks.
             has_other_copy: true,
             has_successor: eligible().any(|other| other != n && !self.is_fenced(other)),
+            is_uncompared: it.uncompared.contains(&id(n)),
         }
     }
 
@@ -162,7 +163,12 @@ impl Control {
         let mut heard = Vec::new();
         for (sender, report) in reports.iter().copied() {
             self.change(|change| {
-                change.recall(heard.iter().copied());
+                change.recall(
+                    heard.iter().copied(),
+                    Awaited::Running {
+                        starting: Vec::new(),
+                    },
+                );
                 if change.hear(sender, report).is_ok() {
                     heard.push((sender, report));
                 }

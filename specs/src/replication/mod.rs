@@ -14,6 +14,7 @@ use std::fmt;
 
 use partition::{Durability, FetchPosition, Input, LeaderAnswer};
 use stateright::{Model, Property};
+use types::NextOffset;
 
 use self::control::{Control, Metadata};
 use self::node::{Node, Record};
@@ -31,6 +32,8 @@ const ANSWERS_TRUE: &str = "R10: acknowledged is committed, refused is not in th
 const AGREEMENT_TRUE: &str = "R14: a follower goes on only where the logs agree";
 const UNCLEAN_IS_LAST: &str = "R16: an unclean election takes min ISR lost copies";
 const BEST_LOG_LEADS: &str = "R2: an unclean election finds a complete last known replica";
+const OLD_DISK_LOSES: &str = "R24: an old disk does not win against a fuller replica that runs";
+const FULLER_TAKES_OVER: &str = "R25: a fuller replica is not cut while nothing new is committed";
 const FENCED_OUTSIDE: &str = "C3: no fenced broker is in the ISR";
 const METADATA_APPLIED: &str = "V3: a leader acts on new metadata at once";
 const ONLY_REPLICAS: &str = "R11: only the fetches of replicas count";
@@ -55,6 +58,8 @@ pub(crate) enum Event {
     PowerLoss,
     /// The broker registers with an empty disk.
     DiskLoss,
+    /// The broker registers with its disk as it was at the start, which has one record.
+    OldDisk,
     /// The replica finds that it cannot read its log.
     Damage,
     /// The replica cannot write for a moment, and resigns.
@@ -102,6 +107,7 @@ enum Message {
         broker_epoch: i64,
         asked: FetchPosition,
         answer: LeaderAnswer,
+        high_watermark: NextOffset,
         record: Option<Record>,
     },
     Metadata {
@@ -118,6 +124,8 @@ pub(crate) struct State {
     late: Vec<Message>,
     /// Every record that was ever below a high watermark.
     committed: Vec<Record>,
+    /// An old disk has led alone, and has committed other records at the offsets of committed ones.
+    has_forked: bool,
     refinement: Refinement<refinement::replication::Replication>,
     spent: Spent,
     broken: Broken,
@@ -161,6 +169,7 @@ impl Model for Replication {
             control,
             late: Vec::new(),
             committed: Vec::new(),
+            has_forked: false,
             refinement: Refinement::new(self.has_specification),
             spent: Spent::default(),
             broken: Broken::default(),
@@ -179,8 +188,8 @@ impl Model for Replication {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        // After an unclean election nothing is promised about earlier records.
-        if state.broken.0.is_some() || state.control.was_unclean {
+        // After an unclean election nothing is promised about earlier records. After a fork the host keeps both tails.
+        if state.broken.0.is_some() || state.control.was_unclean || state.has_forked {
             return;
         }
         for (n, node) in state.nodes.iter().enumerate() {
@@ -211,6 +220,7 @@ impl Model for Replication {
             next.act(action);
             next.judge_decision();
             next.update_followers();
+            next.check_election(state);
             next.check();
         });
         next.broken.unless(survived, CORE_CHECKS);
@@ -234,6 +244,8 @@ impl Model for Replication {
             AGREEMENT_TRUE,
             UNCLEAN_IS_LAST,
             BEST_LOG_LEADS,
+            OLD_DISK_LOSES,
+            FULLER_TAKES_OVER,
             FENCED_OUTSIDE,
             METADATA_APPLIED,
             ONLY_REPLICAS,
@@ -264,6 +276,7 @@ impl State {
             Event::Unreachable => partition.leader == id(n),
             Event::Fence => !metadata.is_fenced(n),
             Event::PowerLoss | Event::DiskLoss | Event::WriteError | Event::LateMetadata => true,
+            Event::OldDisk => node.log.len() > 1,
             Event::Damage => !node.is_damaged && !node.log.is_empty(),
             Event::SlowDisk => !node.is_slow,
             Event::LateFetch | Event::LateAnswer => self.fetch_of(n).is_some(),
@@ -311,6 +324,7 @@ impl State {
             Event::Unreachable => self.control.replace_leader(),
             Event::Fence => self.control.set_fenced(n, true),
             Event::PowerLoss | Event::DiskLoss => self.restart(n, event == Event::PowerLoss),
+            Event::OldDisk => self.restart_with_old_disk(n),
             Event::WriteError => self.fail_to_write(n),
             Event::Damage => self.damage(n),
             Event::SlowDisk => self.nodes[n].is_slow = true,
@@ -349,7 +363,31 @@ impl State {
         }
     }
 
+    /// A log that is a proper prefix of a running replica's, and lacks committed records, is not elected.
+    fn check_election(&mut self, before: &State) {
+        let (old, new) = (&before.control.metadata.partition, &self.control.metadata);
+        let Ok(leader) = usize::try_from(new.partition.leader.0) else {
+            return;
+        };
+        if old.isr.contains(&id(leader)) || self.control.was_unclean {
+            return;
+        }
+        let log = &before.nodes[leader].log;
+        let is_fuller = |(n, other): (usize, &Shared<Node>)| {
+            !new.is_fenced(n) && other.held() == other.log && self.is_fuller(&other.log, log)
+        };
+        let holds = !before.nodes.iter().enumerate().any(is_fuller);
+        self.broken.unless(holds, OLD_DISK_LOSES);
+    }
+
+    /// Whether `log` has all of `other`, and a committed record more.
+    fn is_fuller(&self, log: &[Record], other: &[Record]) -> bool {
+        let wanted = self.committed.get(..=other.len());
+        wanted.is_some_and(|it| log.starts_with(it) && it.starts_with(other))
+    }
+
     fn check(&mut self) {
+        let has_old_disk = self.nodes.iter().any(|it| it.had_old_disk);
         let (control, broken) = (&self.control, &mut self.broken);
         if control.was_unclean {
             return broken.unless(
@@ -359,7 +397,9 @@ impl State {
         }
         let partition = &control.metadata.partition;
         for (n, node) in self.nodes.iter().enumerate() {
-            if partition.isr.contains(&id(n)) || partition.elr.contains(&id(n)) {
+            // An old disk that leads alone can pass its lack on. R24 and R25 say what holds then.
+            let is_eligible = partition.isr.contains(&id(n)) || partition.elr.contains(&id(n));
+            if is_eligible && !has_old_disk {
                 broken.unless(
                     node.held().starts_with(&self.committed),
                     CANDIDATES_COMPLETE,

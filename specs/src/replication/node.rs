@@ -6,14 +6,14 @@ use partition::{
     Replica, ReplicaConfig, Report,
 };
 use types::{
-    ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId,
-    Sequence, TimestampMs, TopicPartition, Uuid,
+    ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, Sequence, TimestampMs, TopicPartition, Uuid,
 };
 
 use super::control::{Metadata, Request};
 use super::{
-    AGREEMENT_TRUE, ANSWERS_TRUE, BEST_LOG_LEADS, COMMITTED_STAYS, EPOCHS_GROW, METADATA_APPLIED,
-    Message, NODES, ONLY_REPLICAS, State,
+    AGREEMENT_TRUE, ANSWERS_TRUE, BEST_LOG_LEADS, COMMITTED_STAYS, EPOCHS_GROW, FULLER_TAKES_OVER,
+    METADATA_APPLIED, Message, NODES, ONLY_REPLICAS, State,
 };
 use crate::parts::{Shared, agree, end, id};
 
@@ -33,6 +33,7 @@ pub(super) struct Node {
     synced: usize,
     pub is_slow: bool,
     pub is_damaged: bool,
+    pub had_old_disk: bool,
     condition: Condition,
     /// What this broker knows.
     pub metadata: Shared<Metadata>,
@@ -46,6 +47,7 @@ impl Node {
             synced: 0,
             is_slow: false,
             is_damaged: false,
+            had_old_disk: false,
             condition: Condition::default(),
             metadata: metadata.clone(),
             replica: open(n, metadata, &[]),
@@ -173,6 +175,12 @@ impl State {
         self.learn(n);
     }
 
+    pub(super) fn restart_with_old_disk(&mut self, n: usize) {
+        let node = &mut *self.nodes[n];
+        (node.synced, node.had_old_disk) = (1, true);
+        self.restart(n, true);
+    }
+
     fn reopen(&mut self, n: usize, kept: usize, is_loss: bool) {
         let node = &mut *self.nodes[n];
         node.log.truncate(kept);
@@ -271,9 +279,10 @@ impl State {
                 to,
                 asked,
                 answer,
+                high_watermark,
                 record,
                 ..
-            } => self.copy(to, asked, answer, record),
+            } => self.copy(to, asked, answer, high_watermark, record),
             Message::Metadata { to, metadata, .. } => self.take_role(to, &metadata),
         }
         None
@@ -328,6 +337,7 @@ impl State {
             broker_epoch,
             asked: at,
             answer,
+            high_watermark: replica.high_watermark(),
             record,
         })
     }
@@ -337,8 +347,14 @@ impl State {
         n: usize,
         asked: FetchPosition,
         answer: LeaderAnswer,
+        high_watermark: NextOffset,
         record: Option<Record>,
     ) {
+        let node = &mut *self.nodes[n];
+        let now = node.metadata.membership(n);
+        if node.condition.disputes(asked, answer, high_watermark, now) {
+            return;
+        }
         self.step(n, Input::LeaderAnswered { asked, answer }, None);
         if let Some(record) = record {
             let input = Input::Replicate {
@@ -402,10 +418,12 @@ impl State {
             Effect::Sync { .. } => self.sync(n),
             Effect::HighWatermarkMoved { high_watermark, .. } => {
                 let visible = &log[..high_watermark.0 as usize];
-                self.broken
-                    .unless(agree(visible, &self.committed), COMMITTED_STAYS);
+                let agrees = agree(visible, &self.committed);
                 self.committed
                     .extend(visible.iter().skip(self.committed.len()));
+                self.has_forked |= !agrees && self.nodes.iter().any(|it| it.had_old_disk);
+                self.broken
+                    .unless(agrees || self.has_forked, COMMITTED_STAYS);
             }
             Effect::Appended { token, result } => {
                 let is_it = |record: &Record| record.value == token;
@@ -419,7 +437,7 @@ impl State {
                     ) => true,
                     Err(_) => !log.iter().any(is_it),
                 };
-                self.broken.unless(is_true, ANSWERS_TRUE);
+                self.broken.unless(is_true || self.has_forked, ANSWERS_TRUE);
             }
             Effect::ChangeIsr(change) => {
                 let replicas = &self.nodes[n].metadata.partition.replicas;
@@ -429,7 +447,13 @@ impl State {
                 );
                 self.control.send(n, change);
             }
-            Effect::Cut(Cut::Truncate { to }) => self.reopen(n, to.0 as usize, false),
+            Effect::Cut(Cut::Truncate { to }) => {
+                let node = &self.nodes[n];
+                let leader = &self.nodes[node.metadata.partition.leader.0 as usize];
+                let holds = !self.is_fuller(&node.log, &leader.log);
+                self.broken.unless(holds, FULLER_TAKES_OVER);
+                self.reopen(n, to.0 as usize, false);
+            }
             other => panic!("no disk fails and no log start moves in this model: {other:?}"),
         }
     }

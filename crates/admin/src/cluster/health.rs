@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::admin::{ClusterDescription, Quorum, Resource};
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
-use metadata::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, OPEN_LISTENERS};
+use metadata::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, KEPT_RECORDS, OPEN_LISTENERS};
 use protocol::Str;
 
 use super::{MIN_ISR, STALE, START_VOTERS, if_answered};
@@ -73,7 +73,13 @@ pub async fn ask_brokers(
 ) -> Vec<(Str, Str, String)> {
     let running = cluster.brokers.iter().filter(|(_, is_fenced)| !is_fenced);
     let brokers: Vec<_> = running.map(|(node, _)| Resource::broker(node.id)).collect();
-    let keys = [OPEN_LISTENERS, FULL_LOG_DIRS, DAMAGED_REPLICAS].map(Str::from_static);
+    let keys = [
+        OPEN_LISTENERS,
+        FULL_LOG_DIRS,
+        DAMAGED_REPLICAS,
+        KEPT_RECORDS,
+    ]
+    .map(Str::from_static);
     let described = if_answered(admin, async |admin| {
         admin
             .describe_configs(&brokers, Some(&keys), false, false)
@@ -129,6 +135,32 @@ pub fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32, String
         severity: severity.to_owned(),
         what: format!("{what}: {}", some(&replicas)),
         next: next.to_owned(),
+    };
+    health.findings.insert(0, finding);
+}
+
+/// `dirs` has nodes, each with an item of [`KEPT_RECORDS`].
+pub fn add_kept_records(health: &mut Health, dirs: &[(i32, String)]) {
+    if dirs.is_empty() {
+        return;
+    }
+    let places = Vec::from_iter(
+        dirs.iter()
+            .map(|(node, dir)| format!("{dir}/*-kept on node {node}")),
+    );
+    if health.status == OK {
+        DEGRADED.clone_into(&mut health.status);
+    }
+    let finding = Finding {
+        severity: DEGRADED.to_owned(),
+        what: format!(
+            "a leader lacks committed records, which other replicas have kept: {}",
+            some(&places)
+        ),
+        next:
+            "write them to their topic again, or give them up, and then remove those directories; \
+               docs/operating/snapshots.md has the steps"
+                .to_owned(),
     };
     health.findings.insert(0, finding);
 }

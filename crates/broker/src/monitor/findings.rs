@@ -21,8 +21,8 @@ pub use super::bucket::{BucketStatus, DisklessStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
 
 pub use metadata::findings::{
-    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, FULL_LOG_DIRS, OPEN_LISTENERS, OVERRULED_SETTINGS,
-    REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
+    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, FULL_LOG_DIRS, KEPT_RECORDS, OPEN_LISTENERS,
+    OVERRULED_SETTINGS, REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
 };
 
 /// The [`JournalUse`] of each log directory.
@@ -89,6 +89,7 @@ pub(crate) fn describe<'a, E: Env>(
     let findings: [(_, fn(&Context<E>) -> String); _] = [
         (OPEN_LISTENERS, |it| open_listeners(it).join(",")),
         (FULL_LOG_DIRS, |it| full_log_dirs(it).join(",")),
+        (KEPT_RECORDS, |it| dirs_with_kept_records(it).join(",")),
         (JOURNALS, |it| json!(journals(it)).to_string()),
         (VERSION, |_| env!("CARGO_PKG_VERSION").to_owned()),
         (CONNECTIONS, |it| json!(connections(it)).to_string()),
@@ -140,6 +141,13 @@ fn full_log_dirs<E: Env>(context: &Context<E>) -> Vec<String> {
         .online()
         .filter(|it| it.is_full());
     full.map(|it| it.path.display().to_string()).collect()
+}
+
+/// The names of the kept directories have those of topics, which the user may lack the right to see.
+fn dirs_with_kept_records<E: Env>(context: &Context<E>) -> Vec<String> {
+    let logs = &context.shards.logs;
+    let dirs = (logs.placement().online()).filter(|it| logs.kept.are_in(&it.path));
+    dirs.map(|it| it.path.display().to_string()).collect()
 }
 
 fn journals<E: Env>(context: &Context<E>) -> Vec<JournalUse> {

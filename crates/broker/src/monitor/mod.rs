@@ -117,6 +117,8 @@ pub struct DirSample {
     pub is_online: bool,
     /// Whether it refuses records.
     pub is_full: bool,
+    /// Whether it has committed records that their leader lacks.
+    pub has_kept_records: bool,
     pub free_bytes: Option<u64>,
     pub total_bytes: Option<u64>,
     pub journal: storage::journal::Sample,
@@ -319,6 +321,7 @@ impl<E: Env> Monitor<E> {
             path: path.clone(),
             is_online: dir.is_online(),
             is_full: dir.is_full(),
+            has_kept_records: self.context.shards.logs.kept.are_in(path),
             free_bytes,
             total_bytes,
             journal: self.context.shards.logs.journal_sample(dir),

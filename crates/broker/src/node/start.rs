@@ -151,6 +151,9 @@ impl<E: Env> Node<E> {
         // First of all, because on a full disk the start needs the space of the reserve.
         let disk = DiskWatch::open(&env, &logs, config.limits.disk_reserve_bytes).await;
 
+        logs.load_committed_ends().await;
+        logs.look_for_kept().await;
+
         let empty =
             Image::new(dir.cluster_id()).on_node(config.node_id, config.static_configs.clone());
         let key = voters::key(config.node_id.0, dir.directory_id());
@@ -273,6 +276,10 @@ impl<E: Env> Node<E> {
             node.tasks.spawn(
                 "isr-changes",
                 report_isr_changes(context.cluster.clone(), context.shards.clone()),
+            );
+            node.tasks.spawn(
+                "committed-ends",
+                log_dirs::committed::run(context.cluster.clone(), context.shards.logs.clone()),
             );
             node.tasks.spawn(
                 "transactions",

@@ -44,6 +44,7 @@ mod memory;
 mod monitors;
 mod mutants;
 mod neighbours;
+mod old_disks;
 mod one_node;
 mod open_files;
 mod opening;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::cluster::health::{
-    BROKEN, DEGRADED, Finding, Health, OK, RISK, add_damage, ask_brokers, judge, restart_advice,
+    BROKEN, DEGRADED, Finding, Health, OK, RISK, add_damage, add_kept_records, ask_brokers, judge,
+    restart_advice,
 };
 use admin::cluster::{MIN_ISR, STALE, if_answered};
 use admin::connect::{self, Connect};
@@ -16,7 +17,7 @@ use client::admin::Resource;
 use client::{Admin, Topic};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
-use metadata::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, OPEN_LISTENERS};
+use metadata::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, KEPT_RECORDS, OPEN_LISTENERS};
 use protocol::Str;
 
 use super::Waiting;
@@ -154,9 +155,12 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             health.status = DEGRADED.to_owned();
         }
     }
-    let damaged = told.iter().filter(|(_, key, _)| key == DAMAGED_REPLICAS);
-    let damaged = damaged.filter_map(|(node, _, item)| Some((node.parse().ok()?, item.clone())));
-    add_damage(&mut health, &topics, &damaged.collect::<Vec<_>>());
+    let items_of = |wanted: &str| {
+        let items = told.iter().filter(|(_, key, _)| key == wanted);
+        Vec::from_iter(items.filter_map(|(node, _, item)| Some((node.parse().ok()?, item.clone()))))
+    };
+    add_damage(&mut health, &topics, &items_of(DAMAGED_REPLICAS));
+    add_kept_records(&mut health, &items_of(KEPT_RECORDS));
     if health.status == OK {
         let drained = admin::cluster::nodes::drained(admin).await?.into_iter();
         health.findings.extend(drained.map(|node| Finding {

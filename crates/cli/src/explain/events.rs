@@ -28,6 +28,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Stop the cluster that is not to go on. Then do what the message says.";
     "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."
         "Replace the key store. The node reads it again without a restart.";
+    "committed_records_kept" "The leader lacks committed records, and has committed others at their offsets, as after a restore of its disk. This replica has copied them aside."
+        "Write them to the topic again, or give them up, and then remove the directory. docs/operating/snapshots.md has the steps.";
     "committed_records_lost" "A replica has lost committed records: after an unclean election, or because its disk lost synced data."
         "Check the disk. If no other replica has the records, they are only in a backup.";
     "compaction_failed" "A pass of compaction ended early, or could not read a batch. No record is lost."
@@ -134,6 +136,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Correct the producer: the value is milliseconds since 1970, as decimal text. Only the first record of a partition is logged.";
     "object_broken" "An object in the bucket is missing, damaged or archived. Consumers get an error at its records, unless the leader finds them elsewhere."
         "Bring the object back, or give its records up with `ottla objects skip`. `ottla objects verify` names their offsets.";
+    "old_log_found" "A replica lacks records that it had acknowledged. Another replica has them and leads, and the first copies them."
+        "Nothing if you have restored that node's disk from a snapshot. Otherwise its disk has lost synced data: check it.";
     "other_cluster" "Nodes of another cluster or quorum take this node for one of theirs."
         "If this node has lost its disk, move its directory aside and start it with --join. Else check the addresses.";
     "read_failed" "Records cannot be read from a log. Nobody gets damaged records."

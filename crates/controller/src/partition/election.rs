@@ -2,7 +2,7 @@
 
 use types::{BrokerId, ErrorCode, sometimes};
 
-use super::{Change, Status};
+use super::{Awaited, Change, Status};
 
 impl Change<'_> {
     /// Makes the first replica the leader.
@@ -29,7 +29,7 @@ impl Change<'_> {
     pub fn leader_is_unreachable(&mut self) {
         let after = &self.after;
         let successor = (self.best(|id| id != after.leader && after.isr.contains(&id)))
-            .or_else(|| self.best(|id| after.isr == [after.leader] && after.elr.contains(&id)));
+            .or_else(|| self.best(|id| after.isr == [after.leader] && self.is_trusted(id)));
         if let Some(successor) = successor {
             self.hand_over_to(successor);
         }
@@ -58,6 +58,7 @@ impl Change<'_> {
         }
         sometimes!(Uncommon: "an operator asks for an unclean election");
         self.rules.allows_unclean_election = true;
+        self.awaited = Some(Awaited::Nobody);
         self.unclean_leader()
             .filter(|_| !self.has_hidden_log())
             .ok_or(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE)?;
@@ -70,9 +71,12 @@ impl Change<'_> {
         if !after.isr.is_empty() {
             return;
         }
-        if let Some(eligible) = self.best(|id| after.elr.contains(&id)) {
+        if let Some(trusted) = self.best(|id| self.is_trusted(id)) {
             sometimes!(Common: "an eligible replica is elected from outside the ISR");
-            return self.set_isr(vec![eligible]);
+            return self.set_isr(vec![trusted]);
+        }
+        if let Some(eligible) = self.best(|id| after.elr.contains(&id)) {
+            return self.elect_by_comparison(eligible);
         }
         if let Some(chosen) = self.unclean_leader() {
             sometimes!(Common: "a replica is elected that may lack records");
@@ -80,9 +84,18 @@ impl Change<'_> {
             // From now on, the log of this replica says what is committed.
             self.after.elr.clear();
             self.after.last_known_elr.clear();
+            if self.rules.allows_unclean_election {
+                self.after.given_up = self.after.replicas.clone();
+            }
+            self.mark_uncompared(chosen);
             self.is_unclean = true;
             self.needs_leader_epoch = true;
         }
+    }
+
+    /// Whether the replica is in the ELR, and has run ever since it had all committed records.
+    fn is_trusted(&self, id: BrokerId) -> bool {
+        self.after.elr.contains(&id) && !self.after.uncompared.contains(&id)
     }
 
     /// The leader stays, unless it has left the ISR, or is drained and can be replaced.

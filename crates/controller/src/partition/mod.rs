@@ -8,8 +8,11 @@
 //! | ISR | have every committed record, and are not fenced | first |
 //! | ELR (KIP-966) | left an ISR that is now below its minimum. The high watermark has not moved since, so they have every committed record | if the ISR is empty |
 //! | last known ELR | would be in the ELR, but lost their directory, could not write, or crashed with `ottla.durability=replicated` | with `synced`: they return to the ELR when their log works again. Otherwise the best log leads, when the ELR is empty and all of them are back |
-//! | other replicas | may lack committed records | only in an unclean election |
+//! | other replicas | may lack committed records | if their log is better than that of the ELR's best, or in an unclean election |
+//!
+//! A disk can return from a snapshot. So a member of the ELR that has restarted leads only after a `comparison`.
 
+mod comparison;
 mod election;
 mod isr;
 mod reassignment;
@@ -24,6 +27,7 @@ use protocol::PartitionChangeRecord;
 use types::{BrokerId, Uuid, mutant, sometimes};
 
 pub use crate::brokers::{Broker, Brokers, Status};
+pub use comparison::Awaited;
 pub use isr::IsrRequest;
 
 /// The settings of a topic that elections depend on.
@@ -59,6 +63,10 @@ pub struct Change<'a> {
     brokers: &'a Brokers,
     /// What the replicas have said since the partition lost its leader.
     reports: BTreeMap<BrokerId, Report>,
+    /// Whose reports a comparison of the logs still needs. `None` if the caller has not brought the reports.
+    awaited: Option<Awaited>,
+    restarted: Option<BrokerId>,
+    old_logs: Vec<BrokerId>,
     /// In a new leader epoch, the leader forgets what its followers have claimed.
     needs_leader_epoch: bool,
     /// In a new partition epoch, the leader cannot change the ISR until it has the new metadata.
@@ -74,6 +82,8 @@ pub struct Outcome {
     pub is_unclean: bool,
     /// What the decision knew of the logs.
     pub reports: BTreeMap<BrokerId, Report>,
+    /// The replicas that were eligible, and lack committed records.
+    pub old_logs: Vec<BrokerId>,
 }
 
 impl<'a> Change<'a> {
@@ -90,10 +100,19 @@ impl<'a> Change<'a> {
             rules,
             brokers,
             reports: BTreeMap::new(),
+            awaited: None,
+            restarted: None,
+            old_logs: Vec::new(),
             needs_leader_epoch: false,
             needs_partition_epoch: false,
             is_unclean: false,
         }
+    }
+
+    /// The partition before this change.
+    #[must_use]
+    pub fn partition(&self) -> &'a PartitionRegistration {
+        self.before
     }
 
     /// A new process of the broker has registered. `was_clean`: the old one synced all its logs.
@@ -103,6 +122,8 @@ impl<'a> Change<'a> {
         if may_lack_records {
             self.doubt(id);
         }
+        // A clean stop proves nothing about a second disk, so it makes no exception.
+        self.restarted = Some(id);
     }
 
     fn has_ends_in_doubt(&self, id: BrokerId) -> bool {
@@ -174,6 +195,7 @@ impl<'a> Change<'a> {
             !self.brokers.is_fenced(*id) || mutant!("REP-21") && !self.before.isr.contains(id)
         });
         self.set_isr(isr);
+        self.mark_restarted();
         self.refill_empty_isr();
         self.complete_reassignment();
         self.choose_leader();
@@ -183,6 +205,7 @@ impl<'a> Change<'a> {
             self.after.elr.clear();
             self.after.last_known_elr.clear();
         }
+        self.after.unmark_in_sync();
         self.outcome()
     }
 
@@ -209,6 +232,8 @@ impl<'a> Change<'a> {
             replicas: changed(&before.replicas, &after.replicas),
             adding_replicas: changed(&before.adding_replicas, &after.adding_replicas),
             removing_replicas: changed(&before.removing_replicas, &after.removing_replicas),
+            ottla_uncompared: changed(&before.uncompared, &after.uncompared),
+            ottla_given_up: changed(&before.given_up, &after.given_up),
             directories: has_moved.then(|| after.directories.clone()),
             ..Default::default()
         };
@@ -216,6 +241,7 @@ impl<'a> Change<'a> {
             record,
             is_unclean: self.is_unclean,
             reports: self.reports,
+            old_logs: self.old_logs,
         })
     }
 

@@ -9,7 +9,7 @@ use metadata::topic::DIRECTORY_LOST;
 use partition::{Extent, Health, Report};
 use types::{BrokerId, ErrorCode, LeaderEpoch, mutant, sometimes};
 
-use super::Change;
+use super::{Awaited, Change};
 
 impl Change<'_> {
     /// A replica says how its log is.
@@ -24,9 +24,13 @@ impl Change<'_> {
         let can_succeed = |id| id != sender && !self.brokers.is_fenced(id);
         let has_successor = self.complete_replicas().any(can_succeed);
         sometimes!(Common: "a replica reports a defect, and none can succeed it"
-            if report.health != Health::Sound && !has_successor);
+            if !matches!(report.health, Health::Sound | Health::Diverged) && !has_successor);
         match report.health {
             Health::Sound => self.reinstate(sender),
+            Health::Diverged => {
+                self.dispute(sender);
+                return Ok(());
+            }
             Health::Lost => self.lose_log(sender),
             // It serves what it can.
             _ if !has_successor => {}
@@ -36,16 +40,27 @@ impl Change<'_> {
         }
         // The replica may cut its log, so what it has fetched must not bring it back into the ISR.
         self.needs_leader_epoch |= report.health != Health::Sound;
-        self.recall([(sender, report)]);
+        self.note(sender, report);
         Ok(())
     }
 
     /// Takes earlier reports of running processes into account. Logs do not grow without a leader,
     /// so those of this leader epoch are still true.
-    pub fn recall(&mut self, reports: impl IntoIterator<Item = (BrokerId, Report)>) {
-        let before = self.before;
-        let is_true = |it: &Report| !before.has_leader() && it.leader_epoch == before.leader_epoch;
-        (self.reports).extend(reports.into_iter().filter(|(_, it)| is_true(it)));
+    pub fn recall(
+        &mut self,
+        reports: impl IntoIterator<Item = (BrokerId, Report)>,
+        awaited: Awaited,
+    ) {
+        for (sender, report) in reports {
+            self.note(sender, report);
+        }
+        self.awaited = Some(awaited);
+    }
+
+    fn note(&mut self, sender: BrokerId, report: Report) {
+        if !self.before.has_leader() && report.leader_epoch == self.before.leader_epoch {
+            self.reports.insert(sender, report);
+        }
     }
 
     /// The replica had synced every committed record, and nothing was committed since.
@@ -83,7 +98,9 @@ impl Change<'_> {
                 .filter(|_| is_allowed || !self.lacks_directory(only));
         }
         let has_reported = |id: &BrokerId| self.reports.contains_key(id);
-        let is_due = running.iter().all(has_reported) && (is_allowed || self.is_waiting_useless());
+        let is_due = running.iter().all(has_reported)
+            && !after.replicas.iter().any(|id| self.is_starting(*id))
+            && (is_allowed || self.is_waiting_useless());
         sometimes!(Common: "an election waits for reports of logs"
             if !is_due && !running.is_empty());
         sometimes!(Common: "an election compares several logs" if is_due && running.len() > 1);
@@ -155,7 +172,7 @@ impl Change<'_> {
         best.map(|(id, _)| id)
     }
 
-    fn extent(&self, id: BrokerId) -> Option<Extent> {
+    pub(super) fn extent(&self, id: BrokerId) -> Option<Extent> {
         self.reports.get(&id)?.extent
     }
 }

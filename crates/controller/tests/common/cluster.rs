@@ -5,7 +5,9 @@ use metadata::topic::numbers;
 use ottla_controller::{BrokerGone, Request, Response};
 use partition::Health;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use protocol::alter_partition_request::{BrokerState, OttlaLogReport, PartitionData, TopicData};
+use protocol::alter_partition_request::{
+    BrokerState, OttlaEpoch, OttlaLineage, OttlaLogReport, PartitionData, TopicData,
+};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::elect_leaders_request::TopicPartitions;
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -197,6 +199,30 @@ impl Host {
             last_epoch,
             log_end,
             high_watermark,
+        };
+        assert_eq!(self.send(request), ErrorCode::NONE);
+    }
+
+    /// A replica reports a durable log: the epoch of each record, and how many it knows to be committed.
+    pub fn report_log(&mut self, sender: i32, health: Health, records: &[i32], committed: usize) {
+        let last = |records: &[i32]| records.last().copied().unwrap_or(-1);
+        let starts = (0..records.len()).filter(|at| last(&records[..*at]) != records[*at]);
+        let epochs = starts.rev().map(|at| OttlaEpoch {
+            epoch: records[at],
+            start: at as i64,
+        });
+        let mut request = self.isr_request(sender, &[]);
+        let partition = &mut request.topics[0].partitions[0];
+        partition.ottla_log_report = OttlaLogReport {
+            health: health as i8,
+            last_epoch: last(records),
+            log_end: records.len() as i64,
+            high_watermark: committed as i64,
+        };
+        partition.ottla_lineage = OttlaLineage {
+            log_start: 0,
+            committed_epoch: last(&records[..committed]),
+            epochs: epochs.collect(),
         };
         assert_eq!(self.send(request), ErrorCode::NONE);
     }

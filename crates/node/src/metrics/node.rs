@@ -110,6 +110,11 @@ fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
         "1 if records are refused for lack of space.",
     )
     .of(&rows, |it| u8::from(it.is_full));
+    text.gauge(
+        "ottla_log_dir_kept_records",
+        "1 if a replica has kept committed records that its leader lacks.",
+    )
+    .of(&rows, |it| u8::from(it.has_kept_records));
     text.counter(
         "ottla_journal_written_bytes_total",
         "Bytes that the journal of a log directory has written.",

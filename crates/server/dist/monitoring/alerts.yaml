@@ -62,6 +62,12 @@ groups:
         annotations:
           summary: "A replica was elected that may lack committed records."
           description: "The log of {{ $labels.instance }} names the partition."
+      - alert: CommittedRecordsKept
+        expr: ottla_log_dir_kept_records == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A leader lacks committed records, and node {{ $labels.instance }} has kept them in {{ $labels.dir }}."
+          description: "Follow docs/operating/snapshots.md."
       - alert: OfflineLogDirectoryCount
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}

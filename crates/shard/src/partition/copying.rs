@@ -9,7 +9,7 @@ use storage::batch_meta;
 use types::{ErrorCode, LogPosition, NextOffset, sometimes};
 
 use super::Partition;
-use crate::replicate::following::{Copied, Following, leader_answer};
+use crate::replicate::following::{Copied, Following, leader_answer, must_keep_tail};
 use crate::replicate::repair;
 use crate::task::work::Work;
 
@@ -26,6 +26,9 @@ impl<E: Env> Partition<E> {
             if self.state.condition.is_damaged() {
                 return repair::trial_answered(&mut self.state, asked, answer, records);
             }
+            if self.disputes(work, asked, answer, NextOffset(data.high_watermark)) {
+                return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+            }
             self.copy(work, asked, answer, records, expired_end)
         });
         let copied = Copied {
@@ -37,6 +40,25 @@ impl<E: Env> Partition<E> {
         self.following.answered(&self.state, asked, &data, copied);
     }
 
+    /// Whether the follower asks the controller for a comparison of the logs, instead of cutting its own.
+    fn disputes(
+        &mut self,
+        work: &mut Work<E>,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        committed: NextOffset,
+    ) -> bool {
+        if !matches!(answer, LeaderAnswer::Diverging(_)) {
+            return false;
+        }
+        let now = work.node.membership(&self.state.registration);
+        let disputes = self.state.condition.disputes(asked, answer, committed, now);
+        if disputes {
+            self.review_condition(work);
+        }
+        disputes
+    }
+
     fn copy(
         &mut self,
         work: &mut Work<E>,
@@ -45,7 +67,11 @@ impl<E: Env> Partition<E> {
         records: Bytes,
         expired_end: NextOffset,
     ) -> Result<(), ErrorCode> {
+        let was_cut = self.state.cut.is_some();
         self.step(work, Input::LeaderAnswered { asked, answer }, None);
+        if let (LeaderAnswer::Diverging(_), Some(cut), false) = (answer, self.state.cut, was_cut) {
+            self.following.keeps_tail = must_keep_tail(&self.state, cut);
+        }
         if !matches!(answer, LeaderAnswer::Agreed(_)) {
             return self
                 .state

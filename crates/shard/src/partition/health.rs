@@ -16,6 +16,9 @@ impl<E: Env> Partition<E> {
             self.step(work, input, None);
         }
         self.review_condition(work);
+        if self.state.registration.replicas.len() > 1 {
+            (work.node.logs.committed).note(self.state.id, self.state.replica.committed());
+        }
         if self.state.hangs() && work.node.may_report_hangs() {
             self.state.leave_isr_for_disk();
         }

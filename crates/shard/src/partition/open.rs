@@ -1,17 +1,17 @@
 //! Opens and deletes the logs of a shard.
 
-use env::{Clock, Env};
+use env::{Clock, Disk, Env};
 use flow::reminder::Reminder;
 use flow::wait::rare_pause;
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Cut, EpochCache, Fence, ProducerRow};
+use partition::{Cut, EpochCache, Fence, ProducerRow, Tip};
 use storage::error::StorageError;
 use storage::log::Log;
 use storage::placement::{Assignment, Placement};
 use storage::recovery::Recovered;
 use storage::write::log_driver::RETRY_MS;
 use storage::{LogConfig, LogIdentity, Logs};
-use types::{BrokerId, Mono, TopicPartition, Uuid, Wall, mutant, sometimes};
+use types::{BrokerId, Mono, NextOffset, TopicPartition, Uuid, Wall, mutant, sometimes};
 
 use super::recovery::Tally;
 use crate::ShardConfig;
@@ -28,11 +28,31 @@ pub(crate) struct OpenLog<E: Env> {
     pub tally: Tally,
 }
 
+impl<E: Env> OpenLog<E> {
+    /// Raises the high watermark to the end of `committed`, if the log has those records.
+    pub fn recall_committed(&mut self, committed: Option<Tip>) {
+        let found = &mut self.recovered;
+        if let Some(tip) = committed.filter(|it| it.is_in(&found.log.epochs, found.log_end))
+            && found.high_watermark < Some(tip.end)
+        {
+            found.high_watermark = Some(tip.end);
+            self.log.set_high_watermark(tip.end);
+        }
+    }
+}
+
 /// Where an open log comes from.
 pub(crate) enum Source<E: Env> {
     Disk(Mode),
-    /// What is left of this log after the cut. If it starts anew, it has these producers.
-    Cut(Box<Log<E::Disk>>, Cut, Vec<ProducerRow>),
+    /// What is left of this log after the cut.
+    Cut {
+        log: Box<Log<E::Disk>>,
+        cut: Cut,
+        /// A log that starts anew has these.
+        producers: Vec<ProducerRow>,
+        /// Whether the records that go are copied first.
+        keeps_tail: bool,
+    },
     /// This log has taken appends back. Only planted bugs go on with it.
     RolledBack(Box<Log<E::Disk>>, EpochCache),
 }
@@ -194,9 +214,19 @@ async fn open_now<E: Env>(
     let result = match source {
         Source::Disk(Mode::Existing) => logs.open_existing(identity, settings, wall).await,
         Source::Disk(Mode::OrCreate) => logs.open(identity, settings, wall).await,
-        Source::Cut(log, Cut::Truncate { to }, _) => Box::pin(logs.truncate(*log, to, wall)).await,
-        Source::Cut(log, Cut::Restart { at }, producers) => {
-            Box::pin(logs.restart_at(*log, at, producers, wall)).await
+        Source::Cut {
+            mut log,
+            cut,
+            producers,
+            keeps_tail,
+        } => {
+            if keeps_tail {
+                *log = Box::pin(keep_tail(logs, &identity, *log, cut.end(), wall)).await?;
+            }
+            match cut {
+                Cut::Truncate { to } => Box::pin(logs.truncate(*log, to, wall)).await,
+                Cut::Restart { at } => Box::pin(logs.restart_at(*log, at, producers, wall)).await,
+            }
         }
         Source::RolledBack(log, epochs) => Box::pin(log.resume(epochs)).await,
         Source::Disk(Mode::OrReplace) => {
@@ -234,6 +264,22 @@ async fn open_now<E: Env>(
     })
 }
 
+async fn keep_tail<D: Disk>(
+    logs: &Logs<D>,
+    identity: &LogIdentity,
+    log: Log<D>,
+    from: NextOffset,
+    now: Wall,
+) -> Result<Log<D>, StorageError> {
+    let (log, dir) = logs.keep_from(log, from, now).await?;
+    tracing::error!(target: LOGGER, event = "committed_records_kept",
+        topic = identity.topic, partition = identity.partition.0,
+        from = from.0, to = log.log_end_offset().0, dir = %dir.display(),
+        "the leader lacks committed records, and has committed others at their offsets, as after a restore of its disk. \
+         They are kept in this directory: see docs/operating/snapshots.md");
+    Ok(log)
+}
+
 async fn open_or_replace<E: Env>(
     env: &E,
     logs: &Logs<E::Disk>,
@@ -244,7 +290,7 @@ async fn open_or_replace<E: Env>(
     match logs.open(identity.clone(), settings.clone(), now).await {
         Err(error) if !error.is_full() && !error.is_starved() => {
             sometimes!(Uncommon: "a log that cannot be opened is replaced");
-            let (partition, to) = (identity.topic_partition(), types::NextOffset(0));
+            let (partition, to) = (identity.topic_partition(), NextOffset(0));
             env.observe(env::Seen::Truncated { partition, to });
             logs.replace(identity, settings, now).await
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use env::Env;
-use partition::{EpochEnd, FetchPosition, LeaderAnswer, LeaderOffsets, ProducerRow, Role};
+use partition::{Cut, EpochEnd, FetchPosition, LeaderAnswer, LeaderOffsets, ProducerRow, Role};
 use protocol::fetch_response::PartitionData;
 use storage::producer_snapshot;
 use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, sometimes};
@@ -38,6 +38,8 @@ pub(crate) struct Following {
     may_be_joining: bool,
     /// The producers in the answer that has caused a cut.
     pub producers: Vec<ProducerRow>,
+    /// The cut takes committed records, so they are copied first.
+    pub keeps_tail: bool,
     /// The bytes of all copied answers.
     copied_bytes: usize,
     /// Where each answer ends that waits for the disk, and `copied_bytes` before it.
@@ -277,6 +279,22 @@ fn follower_rate<E: Env>(state: &PartitionState<E>) -> Option<u64> {
 fn join_delay_ms_max<E: Env>(state: &PartitionState<E>) -> i64 {
     let image = state.node.config.replication.image();
     image.broker_config().replica_join_delay_max_ms
+}
+
+/// Whether the records that the leader lacks must be copied before the cut. Only an unclean election gives up
+/// committed records.
+pub(crate) fn must_keep_tail<E: Env>(state: &PartitionState<E>, cut: Cut) -> bool {
+    if !state.replica.cuts_committed(cut) {
+        return false;
+    }
+    let is_given_up = state.registration.given_up.contains(&state.node.config.me);
+    if is_given_up {
+        tracing::warn!(target: LOGGER, event = "committed_records_lost",
+            topic = &*state.topic, partition = state.id.partition.0,
+            from = cut.end().0, to = state.replica.high_watermark().0,
+            "committed records are dropped, because the winner of an unclean election does not have them");
+    }
+    !is_given_up && !types::mutant!("REP-committed-tail-is-deleted")
 }
 
 pub(crate) fn leader_answer(data: &PartitionData) -> Result<LeaderAnswer, ErrorCode> {

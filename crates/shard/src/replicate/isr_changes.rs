@@ -9,7 +9,9 @@ use std::sync::{Mutex, MutexGuard};
 use env::{Clock, Env};
 use flow::wait::rare_pause;
 use partition::{Health, IsrChange, Report};
-use protocol::alter_partition_request::{BrokerState, OttlaLogReport, PartitionData, TopicData};
+use protocol::alter_partition_request::{
+    BrokerState, OttlaEpoch, OttlaLineage, OttlaLogReport, PartitionData, TopicData,
+};
 use protocol::{AlterPartitionRequest, AlterPartitionResponse};
 use tokio::sync::Notify;
 use types::{BrokerId, PartitionEpoch, PartitionIndex, TopicPartition, sometimes};
@@ -49,6 +51,17 @@ impl IsrChanges {
 
     pub fn report(&self, partition: TopicPartition, report: Report) {
         let extent = report.extent;
+        let lineage = extent.and_then(|it| it.lineage).map(|it| {
+            let epochs = it.epochs().map(|it| OttlaEpoch {
+                epoch: it.epoch.0,
+                start: it.start.0,
+            });
+            OttlaLineage {
+                log_start: it.log_start.0,
+                committed_epoch: it.committed_epoch.0,
+                epochs: epochs.collect(),
+            }
+        });
         let data = PartitionData {
             leader_epoch: report.leader_epoch.0,
             partition_epoch: report.partition_epoch.0,
@@ -58,6 +71,7 @@ impl IsrChanges {
                 log_end: extent.map_or(-1, |it| it.log_end.0),
                 high_watermark: extent.map_or(-1, |it| it.high_watermark.0),
             },
+            ottla_lineage: lineage.unwrap_or_default(),
             ..Default::default()
         };
         self.push(partition, data);

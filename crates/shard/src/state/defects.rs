@@ -62,6 +62,7 @@ impl<E: Env> Node<E> {
             standing,
             has_other_copy: (registration.replicas.iter()).any(|id| *id != me && may_have_log(*id)),
             has_successor: eligible().any(|id| id != me && image.is_active(id)),
+            is_uncompared: registration.uncompared.contains(&me),
         }
     }
 }

@@ -11,7 +11,7 @@
 //! Only one operation at a time opens, cuts or deletes the log of a partition.
 
 use env::{BrokerSet, Env, Seen};
-use partition::{Condition, Cut, Defect};
+use partition::{Condition, Defect};
 use storage::error::StorageError;
 use storage::log::Health;
 use storage::write::log_driver::RETRY_MS;
@@ -285,6 +285,7 @@ impl<E: Env> Shard<E> {
 
     fn host(&mut self, mut opening: Opening, mut log: OpenLog<E>) -> Slot<E> {
         opening.continue_after_move(&mut log);
+        log.recall_committed(self.work.node.logs.committed.of(opening.install.partition));
         let (work, install) = (&mut self.work, opening.install);
         work.tally += log.tally;
         let mut hosted = Box::new(Hosted {
@@ -395,10 +396,7 @@ impl<E: Env> Shard<E> {
                 work.open_in(id, RETRY_MS);
             }
         } else if let Some(cut) = partition.state.cut {
-            let to = match cut {
-                Cut::Truncate { to } => to,
-                Cut::Restart { at } => at.end_before(),
-            };
+            let to = cut.end();
             tracing::info!(
                 target: LOGGER,
                 topic = &*partition.state.topic,
@@ -409,7 +407,13 @@ impl<E: Env> Shard<E> {
             );
             work.node.env.observe(Seen::Truncated { partition: id, to });
             let log = Box::new(partition.state.driver.log);
-            opening.start(work, Source::Cut(log, cut, partition.following.producers));
+            let source = Source::Cut {
+                log,
+                cut,
+                producers: partition.following.producers,
+                keeps_tail: partition.following.keeps_tail,
+            };
+            opening.start(work, source);
         } else {
             let (log, replica) = (partition.state.driver.log, partition.state.replica);
             let closing = async move { Job::Closed(id, log.close(replica.log_state()).await) };

@@ -17,9 +17,11 @@ use tokio::sync::{Mutex, Semaphore};
 use types::{NextOffset, Offset, TopicPartition, Uuid, knob, mutant};
 
 use crate::config::{LogConfig, LogIdentity};
+use crate::dirs::committed::CommittedEnds;
 use crate::dirs::dir::{mark_deleted, remove_all, remove_dir};
 use crate::dirs::directory::Directory;
 use crate::dirs::file_budget::FileBudget;
+use crate::dirs::kept::Kept;
 use crate::dirs::leases::Leases;
 use crate::dirs::log_dir::{is_anothers, set_aside, stray_name};
 use crate::dirs::placement::{DataDir, Placement};
@@ -52,6 +54,8 @@ pub struct Logs<D> {
     deletions: Arc<Mutex<()>>,
     /// The topic that has each directory name now.
     owners: Arc<RwLock<BTreeMap<String, Uuid>>>,
+    pub committed: Arc<CommittedEnds>,
+    pub kept: Arc<Kept>,
 }
 
 impl<D: Disk> Logs<D> {
@@ -82,6 +86,8 @@ impl<D: Disk> Logs<D> {
             changes: Leases::default(),
             deletions: Arc::default(),
             owners: Arc::default(),
+            committed: Arc::default(),
+            kept: Arc::default(),
         }
     }
 

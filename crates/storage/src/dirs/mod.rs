@@ -10,6 +10,7 @@
 //! | [`placement`], [`relocation`] | which log directory has a log, and moves between them |
 //! | [`dir`], [`log_dir`] | a log directory: its owner, and the logs in it |
 //! | [`reserve`], [`pulse`] | a log directory's reserve of disk space, and the detection of a stalled disk |
+//! | [`committed`], [`kept`] | how far the logs are committed, and committed records that a leader lacks |
 //! | `directory` | the directory of one log |
 
 pub(crate) mod file_budget;
@@ -23,5 +24,8 @@ pub mod dir;
 pub mod log_dir;
 pub mod pulse;
 pub mod reserve;
+
+pub mod committed;
+pub mod kept;
 
 pub(crate) mod directory;

@@ -39,6 +39,9 @@ pub const JOURNAL_MARKER_PREFIX: &str = "needs-journal.";
 /// An empty file in the log directory, which says that any log may lack the newest records that it had synced.
 pub const ENDS_IN_DOUBT: &str = "ends-in-doubt";
 
+/// A file in the first log directory, which says how far each replicated log is committed.
+pub const COMMITTED_ENDS: &str = "committed-ends";
+
 /// The suffix of a file that is being written.
 pub const TEMPORARY: &str = "tmp";
 /// The suffix of a directory that is being deleted.
@@ -47,6 +50,8 @@ pub const DELETE_SUFFIX: &str = "-delete";
 pub const MOVE_SUFFIX: &str = "-move-delete";
 /// The suffix of a directory without a known partition.
 pub const STRAY_SUFFIX: &str = "-stray";
+/// The suffix of a directory with committed records that the leader lacks.
+pub const KEPT_SUFFIX: &str = "-kept";
 
 /// The longest name that common file systems allow.
 const NAME_BYTES_MAX: usize = 255;

@@ -142,7 +142,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Ends all reads. Returns a log whose state in memory is the durable state of its files.
-    async fn match_files(mut self, now: Wall) -> Result<Log<D>, StorageError> {
+    pub(crate) async fn match_files(mut self, now: Wall) -> Result<Log<D>, StorageError> {
         assert!(self.schedule.is_idle(), "no job or sync is running");
         self.dir_for_reads.outdate();
         if self.health != Health::Online {

@@ -70,6 +70,8 @@ impl Replication {
             isr: nodes(&it.isr),
             eligible: [nodes(&it.elr), nodes(&it.last_known_elr)].concat(),
             has_complete_replica: !it.isr.is_empty() || !it.elr.is_empty(),
+            compares_logs: !it.has_leader()
+                && it.candidates().any(|id| it.uncompared.contains(&id)),
             replicas: nodes(&it.replicas),
             replication_factor: it.replication_factor(),
         };
@@ -189,6 +191,7 @@ fn received(core: &partition::Replica, before: &State, input: &Input) -> Option<
             isr: nodes(isr),
             eligible: nodes(eligible),
             has_complete_replica: true,
+            compares_logs: false,
             replicas: nodes(replicas),
             replication_factor: replicas.iter().filter(|it| !adding.contains(it)).count(),
         })),

@@ -28,6 +28,8 @@ pub(super) struct Decision {
     pub eligible: Vec<Node>,
     /// Whether the ISR or the ELR has a member. If not, the best log leads (KIP-966).
     pub has_complete_replica: bool,
+    /// Whether an eligible replica has restarted. If so, a better log can lead in its place.
+    pub compares_logs: bool,
     pub replicas: Vec<Node>,
     /// Without the replicas that a reassignment is adding.
     pub replication_factor: usize,
@@ -175,7 +177,10 @@ impl Replication {
             for node in new.isr.iter().filter(|it| !old.isr.contains(it)) {
                 let is_elected = new.leader == Some(*node)
                     && new.leader_epoch > old.leader_epoch
-                    && (old.eligible.contains(node) || !old.has_complete_replica || is_unclean);
+                    && (old.eligible.contains(node)
+                        || !old.has_complete_replica
+                        || old.compares_logs
+                        || is_unclean);
                 guard!(
                     is_elected || self.proposed.contains(&(old.partition_epoch, *node)),
                     "node {node} must be proposed by the leader, or be eligible and elected, after {old:?}"

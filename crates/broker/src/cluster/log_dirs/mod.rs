@@ -5,6 +5,7 @@
 //! leaders for them. The first directory has the metadata log, so the node cannot run without it.
 
 pub(crate) mod assignments;
+pub(crate) mod committed;
 pub(crate) mod hangs;
 pub(crate) mod moves;
 
