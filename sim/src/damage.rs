@@ -157,6 +157,7 @@ impl Damage {
             (_, Some(dir), Some(file)) => (dir, file),
             // A file without a name cannot be opened any more.
             (None, _, _) | (_, Some("disk-reserve"), _) => return,
+            (_, Some(file), _) if file.starts_with(storage::names::COMMITTED_ENDS) => return,
             _ => {
                 self.whole.any = true;
                 return;

@@ -58,7 +58,7 @@ fn concerns(path: &str, topic: &str, index: i32) -> bool {
     });
     match log {
         Some(log) if !path.contains("journal") => log == (topic, index),
-        _ => name != "disk-reserve",
+        _ => name != "disk-reserve" && !name.starts_with(storage::names::COMMITTED_ENDS),
     }
 }
 

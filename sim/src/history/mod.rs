@@ -5,6 +5,7 @@ mod damaged_leaders;
 mod disks;
 mod min_isr;
 mod nodes;
+mod old_disks;
 mod operations;
 mod readers;
 pub mod steps;
@@ -110,6 +111,7 @@ pub struct Inner {
     faulty: BTreeMap<TopicPartition, Vec<(i64, i64)>>,
     nodes: BTreeMap<BrokerId, Node>,
     damaged_leaders: damaged_leaders::Replicas,
+    old_disks: old_disks::OldDisks,
     /// Partitions that the operator has tried to move.
     moved: BTreeSet<TopicPartition>,
     /// The replicas that some controller has taken from their nodes.

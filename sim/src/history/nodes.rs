@@ -367,6 +367,7 @@ impl Inner {
             may_lose_unsynced,
             may_lose_committed: harmed.hides > Hidden::Nothing
                 || self.may_be_unclean(at)
+                || (at != METADATA && self.registers.get(&at).is_some_and(Register::has_old_copy))
                 || (!synced && unclean.count() >= min_isr && (may_lose_unsynced || is_gone())),
         }
     }
@@ -559,6 +560,7 @@ impl History {
         inner.catalog.policies.stopped(node);
         inner.queue.stopped(node.0);
         inner.effects.stopped(node);
+        (inner.old_disks.owed_copies).retain(|(id, _), _| *id != node);
         let is_healed = inner.draining;
         let known = inner.nodes.entry(node).or_default();
         if !is_clean {
@@ -660,6 +662,7 @@ impl History {
             inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
             inner.note_missed_survivor(&before);
             inner.check_unclean_elections(&before);
+            inner.check_old_leaders(&before);
             inner.check_candidates(&before);
             inner.judge_decisions(&before);
             if !inner.draining {
@@ -753,6 +756,7 @@ impl History {
             return Ok(());
         };
         let (inner, id) = (&mut *self.lock(), node_id(event.node.index()));
+        inner.old_disks.now_ns = event.now_ns;
         let harmed = inner.damage_on(id, at, &event.seen);
         // A failed sync can drop pages whose records are in the journal, and a read can come before the
         // log goes offline. This excuses no loss: the next start must have the records.

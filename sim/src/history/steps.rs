@@ -179,6 +179,7 @@ impl StepObserver for Steps {
     ) {
         let at = replica.partition();
         self.history.lock().check_refusals(replica, effects);
+        self.history.lock().note_cut(replica, input, effects);
         if let partition::Input::Append { batch, .. } = input {
             for effect in effects {
                 if let partition::Effect::Append { base_offset, .. } = effect {

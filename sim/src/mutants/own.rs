@@ -4,6 +4,12 @@ use super::{Mutant, bug};
 
 #[rustfmt::skip]
 pub(super) const BUGS: &[Mutant] = &[
+    bug("REP-old-disk-is-trusted", "controller", &["R24"], "specs",
+        "a replica that has restarted is elected without a look at the logs of the others"),
+    bug("REP-fuller-log-gives-in", "partition", &["R2"], "specs",
+        "a replica cuts its log for a leader that was elected without a look at it"),
+    bug("REP-committed-tail-is-deleted", "shard", &["R26"], "",
+        "a follower cuts records that it knows to be committed, and keeps no copy"),
     bug("OTT-a", "broker", &["V5", "V1"], "broker",
         "a replica that was moved away is not told"),
     bug("OTT-b", "broker", &["R4", "R1"], "",

@@ -101,6 +101,16 @@ impl Catalog {
         self.joined.get(&(at, partition_epoch, id)).copied()
     }
 
+    /// How many records have named the voters.
+    pub(crate) fn voter_changes(&self) -> usize {
+        self.voters.len()
+    }
+
+    pub(crate) fn voter_ids(&self) -> impl Iterator<Item = BrokerId> {
+        let newest = self.voters.values().next_back().into_iter();
+        newest.flatten().map(|(id, _)| BrokerId(*id))
+    }
+
     /// Checks the voters in a snapshot of the records before `end`.
     pub fn judge_snapshot(&self, end: i64, found: &Voters, judge: &mut Judge) {
         let _about = about::quorum();
@@ -217,7 +227,11 @@ impl Catalog {
             // A synced replica that reports a sound log is eligible again.
             let is_back = step.topic.config.acks_all == Durability::Synced
                 && old.last_known_elr.contains(&new.leader);
+            // After a restart, a better log can lead in the place of an eligible one. R2 judges that log.
+            let is_compared = (old.candidates())
+                .any(|id| old.uncompared.contains(&id) && self.image.is_active(id));
             let holds = old.elr.contains(&new.leader)
+                || is_compared
                 || is_back
                 || step.topic.config.unclean_leader_election_enable
                 || !old.elr.iter().any(is_awaited);

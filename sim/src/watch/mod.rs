@@ -6,6 +6,7 @@ mod deletions;
 mod fetch_loops;
 mod fetches_ahead;
 pub(crate) mod frames;
+mod kept;
 mod recovery;
 pub(crate) mod retention;
 
@@ -310,6 +311,7 @@ impl Watcher {
         // Damage to an index excuses nothing else, but it needs a scan.
         let is_sound = || !is_fragile || world.harms(event.node).is_empty();
         (self.recovery).reported(world, &self.site.history, at, event, is_sound);
+        kept::judge(world, &self.site.history, at, event);
         self.starts.reported(world, &self.site.history, at, event);
         let cue = match event.seen {
             Seen::HighWatermark { .. } if at == METADATA => {

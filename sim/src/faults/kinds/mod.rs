@@ -38,6 +38,7 @@ mod misplaced_state;
 mod mute_until_replaced;
 mod no_space;
 mod no_space_in;
+mod old_disk;
 mod partition;
 mod pause;
 mod pause_client;
@@ -94,6 +95,7 @@ pub use self::misplaced_state::MisplacedState;
 pub use self::mute_until_replaced::MuteUntilReplaced;
 pub use self::no_space::NoSpace;
 pub use self::no_space_in::NoSpaceIn;
+pub use self::old_disk::OldDisk;
 pub use self::partition::Partition;
 pub use self::pause::Pause;
 pub use self::pause_client::PauseClient;
@@ -158,6 +160,7 @@ faults! {
     LoseJournal(LoseJournal),
     LoseLog(LoseLog),
     ReplaceDisk(ReplaceDisk),
+    OldDisk(OldDisk),
     LoseNode,
     Ambush(Ambush),
     BucketOutage(BucketOutage),

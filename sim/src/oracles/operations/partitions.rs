@@ -33,7 +33,9 @@ pub(super) fn judge(decision: &Decision<'_>, judge: &mut Judge) {
                 "has a drained leader, although another replica could lead",
             );
         }
-        let can_lead = !new.isr.is_empty() || new.elr.iter().any(|id| image.is_active(*id));
+        // A replica that has restarted waits for a comparison of the logs.
+        let is_ready = |id: &BrokerId| image.is_active(*id) && !new.uncompared.contains(id);
+        let can_lead = !new.isr.is_empty() || new.elr.iter().any(is_ready);
         it.check(
             judge,
             "C4",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A batch. Its leader epoch and its first offset identify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Batch {
+pub(crate) struct Batch {
     pub epoch: i32,
     pub next: i64,
 }
@@ -13,7 +13,7 @@ pub(super) struct Batch {
 pub(super) type Batches = BTreeMap<i64, Batch>;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct LogCopy {
+pub(crate) struct LogCopy {
     pub batches: Batches,
     pub start: i64,
     /// The newest leader epoch when the start moved.
@@ -28,6 +28,8 @@ pub(super) struct LogCopy {
     pub leads: Option<i32>,
     /// A fault may have taken committed records from it, and it has not joined the ISR since.
     pub is_suspect: bool,
+    /// Its disk has returned from a snapshot, and it has not been in the ISR with all committed records since.
+    pub is_old: bool,
 }
 
 impl LogCopy {

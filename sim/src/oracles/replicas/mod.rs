@@ -13,7 +13,8 @@ use std::ops::Range;
 use env::{BrokerSet, Seen};
 use types::{BrokerId, TopicPartition, Uuid};
 
-use self::copy::{Batch, Batches, LogCopy};
+pub(crate) use self::copy::LogCopy;
+use self::copy::{Batch, Batches};
 use super::Judge;
 use super::log::show;
 use crate::oracles::about;
@@ -263,6 +264,47 @@ impl Register {
                 ..LogCopy::default()
             };
         }
+    }
+
+    pub(crate) fn copy_of(&self, node: BrokerId) -> Option<LogCopy> {
+        self.copies.get(&node).cloned()
+    }
+
+    /// A node's replica has gone back to an earlier state, or to a time when it did not exist.
+    pub(crate) fn restored(&mut self, node: BrokerId, earlier: Option<LogCopy>) {
+        if let Some(copy) = self.copies.get_mut(&node) {
+            *copy = LogCopy {
+                is_suspect: true,
+                is_old: true,
+                ..earlier.unwrap_or_default()
+            };
+        }
+    }
+
+    pub(crate) fn is_old(&self, node: BrokerId) -> bool {
+        self.copies.get(&node).is_some_and(|it| it.is_old)
+    }
+
+    pub(crate) fn has_old_copy(&self) -> bool {
+        self.copies.values().any(|it| it.is_old)
+    }
+
+    pub(crate) fn start_of(&self, node: BrokerId) -> i64 {
+        self.copies.get(&node).map_or(0, |it| it.start)
+    }
+
+    /// Whether these nodes have synced every batch that any node has.
+    pub(crate) fn are_level(&self, nodes: &[BrokerId]) -> bool {
+        let end = self.copies.values().map(|it| it.end).max();
+        let terms = Terms {
+            synced: true,
+            ..Terms::default()
+        };
+        let is_level = |id: &BrokerId| {
+            let copy = self.copies.get(id).filter(|it| !it.is_suspect);
+            copy.map(|it| it.durable) == end && self.is_complete(*id, terms)
+        };
+        nodes.iter().all(is_level)
     }
 
     /// Checks an event of a node's process.
@@ -628,9 +670,11 @@ impl Register {
             |node: &BrokerId| before.is_some_and(|before| before.isr.iter().all(|it| it != *node));
         for node in members.isr.iter().filter(was_out) {
             self.joins(node, members.leader, judge);
-            self.copies
-                .entry(node)
-                .and_modify(|copy| copy.is_suspect &= copy.high_watermark < end.max(1));
+            let is_whole = self.loss.is_none() && self.has_caught_up(node);
+            self.copies.entry(node).and_modify(|copy| {
+                copy.is_suspect &= copy.high_watermark < end.max(1);
+                copy.is_old &= !is_whole;
+            });
         }
     }
 
