@@ -101,6 +101,15 @@ impl LogDamage {
     }
 }
 
+/// Whether this damage to a file of the log directory allows nothing. These files only serve checks of the
+/// journal, and a start does without one that fails its checksum. An old content can cause a false alarm.
+fn is_harmless(file: &str, kind: HarmKind) -> bool {
+    use HarmKind::{BitRot, LatentSector, TailGarbage, Unreadable};
+    use storage::names::{JOURNAL_DISK, JOURNAL_POSITION_PREFIX};
+    (file.starts_with(JOURNAL_POSITION_PREFIX) || file.starts_with(JOURNAL_DISK))
+        && matches!(kind, BitRot | LatentSector | TailGarbage | Unreadable)
+}
+
 impl Marks {
     fn or(self, other: Marks) -> Marks {
         Marks {
@@ -155,6 +164,7 @@ impl Damage {
         let mut names = harm.path.split('/').filter(|name| !name.is_empty());
         let (dir, file) = match (names.next(), names.next(), names.next()) {
             (_, Some(dir), Some(file)) => (dir, file),
+            (_, Some(file), _) if is_harmless(file, harm.kind) => return,
             // A file without a name cannot be opened any more.
             (None, _, _) | (_, Some("disk-reserve"), _) => return,
             (_, Some(file), _) if file.starts_with(storage::names::COMMITTED_ENDS) => return,

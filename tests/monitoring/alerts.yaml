@@ -20,6 +20,8 @@ tests:
       - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla", instance="1"}', values: 1x10}
       - {series: ottla_log_dir_full, values: 1x10}
       - {series: ottla_journal_failing, values: 1x10}
+      - {series: ottla_journal_slow, values: 1x10}
+      - {series: ottla_journal_held_logs, values: 1x10}
       - {series: 'ottla_journal_ends_in_doubt{job="ottla", instance="1"}', values: 1x10}
       - {series: kafka_log_logmanager_offlinelogdirectorycount, values: 1x10}
       - {series: kafka_server_replicamanager_offlinereplicacount, values: 0x10}
@@ -29,7 +31,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="UncleanLeaderElection", alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="DiskFull", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
-      - {expr: 'count(ALERTS{alertname=~"JournalFails|JournalInDoubt", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 2}]}
+      - {expr: 'count(ALERTS{alertname=~"JournalFails|JournalIsSlow|JournalInDoubt|JournalHoldsLogs", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 4}]}
       - {expr: 'count(ALERTS{alertname="OfflineLogDirectoryCount", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="CommittedRecordsKept", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="UnusableReplicas", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}

@@ -14,11 +14,11 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use env::{Clock, Disk, Env};
 use env_tokio::TokioEnv;
-use storage::LogConfig;
 use storage::log_dir::{parse_dir_name, partitions};
 use storage::names::{self, parse_segment_file};
 use storage::tools::verify::{Severity, Verified, verify_journals};
 use storage::tools::{Action, DumpOptions, RepairOptions, Row as DumpRow, dump, repair, verify};
+use storage::{LogConfig, journal};
 
 /// A data directory of a node has this file.
 const META: &str = "meta.properties";
@@ -595,6 +595,9 @@ async fn repair_all(
     let mut rows = Vec::new();
     for data_dir in data_dirs(&dirs) {
         lock(env, data_dir).await?;
+        for loss in journal::find_losses(env.disk(), data_dir).await? {
+            plan.push_str(&format!("  {loss}\n    -> accept the loss\n"));
+        }
     }
     for dir in &dirs {
         let repaired = repair(env.disk(), dir, config(), now, options(true)).await;
@@ -619,6 +622,9 @@ async fn repair_all(
     if !args.consent.to(&plan, deadline).await? {
         output::list_as(output, &rows, &plan)?;
         return Ok(Exit::Ok);
+    }
+    for data_dir in data_dirs(&dirs) {
+        journal::accept_losses(env.disk(), data_dir, &dirs).await?;
     }
     for (dir, row) in dirs.iter().zip(&mut rows) {
         let repaired = repair(env.disk(), dir, config(), now, options(false)).await;

@@ -12,6 +12,8 @@ pub const FULL_LOG_DIRS: &str = "ottla.log.dirs.full";
 pub const DAMAGED_REPLICAS: &str = "ottla.replicas.damaged";
 /// The log directories that have committed records which the leader of their partition lacks.
 pub const KEPT_RECORDS: &str = "ottla.log.dirs.kept.records";
+/// What is wrong with the journals. It is a JSON array of pairs: what, and what to do.
+pub const JOURNAL_TROUBLES: &str = "ottla.journals.troubles";
 /// The version of the program.
 pub const VERSION: &str = "ottla.version";
 /// The connections of each listener.

@@ -287,18 +287,34 @@ fn a_broker_that_stops_while_records_are_read() {
 
 /// A single node stays the leader of the logs that it cannot open.
 #[test]
-fn a_missing_journal_is_no_good_health() {
+fn a_missing_journal_is_no_good_health_until_its_loss_is_accepted() {
     let (_, dir) = with_input(b"a\n").stop();
     let marker = format!("data/needs-journal.{:032x}", 1);
     std::fs::write(dir.join(&marker), "").unwrap();
-    let node = Node::start_in(dir, |command| {
-        command.stderr(Stdio::null());
-    });
+    std::fs::remove_file(dir.join("data/t-0/clean-shutdown")).unwrap();
+    let start = |dir| {
+        Node::start_in(dir, |command| {
+            command.stderr(Stdio::null());
+        })
+    };
+    let node = start(dir);
     let health = node.ask(&["cluster", "health"]).expect(1);
     assert!(
         health.contains("unusable logs, and a partition has no other copy in sync: t-0 on node 1"),
         "{health}"
     );
+    let advice = health
+        .split('`')
+        .find(|it| it.starts_with("ottla log repair"));
+    let (_, dir) = node.stop();
+    let words = Vec::from_iter(advice.expect(&health).split(' ').skip(1));
+    run_with(&words, b"", |command| {
+        command.current_dir(dir.path());
+    })
+    .expect(0);
+    let node = start(dir);
+    node.ask(&["cluster", "health"]).expect(0);
+    node.ask_with(&["produce", "t"], b"b\n").expect(0);
 }
 
 /// The error for damaged records names the next step, and that step restores them.

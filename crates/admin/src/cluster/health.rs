@@ -6,7 +6,9 @@ use std::time::Duration;
 use client::admin::{ClusterDescription, Quorum, Resource};
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
-use metadata::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, KEPT_RECORDS, OPEN_LISTENERS};
+use metadata::findings::{
+    DAMAGED_REPLICAS, FULL_LOG_DIRS, JOURNAL_TROUBLES, KEPT_RECORDS, OPEN_LISTENERS,
+};
 use protocol::Str;
 
 use super::{MIN_ISR, STALE, START_VOTERS, if_answered};
@@ -78,6 +80,7 @@ pub async fn ask_brokers(
         FULL_LOG_DIRS,
         DAMAGED_REPLICAS,
         KEPT_RECORDS,
+        JOURNAL_TROUBLES,
     ]
     .map(Str::from_static);
     let described = if_answered(admin, async |admin| {
@@ -94,7 +97,12 @@ pub async fn ask_brokers(
             );
         }
         for entry in entries.into_iter().flatten() {
-            let list = entry.value.iter().flat_map(|it| it.split_terminator(','));
+            // A value in JSON is one item.
+            let ends_item = |it| it == ',' && entry.name != JOURNAL_TROUBLES;
+            let list = entry
+                .value
+                .iter()
+                .flat_map(|it| it.split_terminator(ends_item));
             items.extend(list.map(|it| (broker.name.clone(), entry.name.clone(), it.to_owned())));
         }
     }

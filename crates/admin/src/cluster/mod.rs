@@ -2,6 +2,7 @@
 
 pub mod findings;
 pub mod health;
+pub mod journals;
 pub mod nodes;
 
 use client::{Admin, Repeat};

@@ -91,6 +91,7 @@ pub(crate) fn describe<'a, E: Env>(
         (FULL_LOG_DIRS, |it| full_log_dirs(it).join(",")),
         (KEPT_RECORDS, |it| dirs_with_kept_records(it).join(",")),
         (JOURNALS, |it| json!(journals(it)).to_string()),
+        (metadata::findings::JOURNAL_TROUBLES, journal_troubles),
         (VERSION, |_| env!("CARGO_PKG_VERSION").to_owned()),
         (CONNECTIONS, |it| json!(connections(it)).to_string()),
         (OVERRULED_SETTINGS, |it| {
@@ -164,6 +165,15 @@ fn journals<E: Env>(context: &Context<E>) -> Vec<JournalUse> {
         }
     });
     rows.collect()
+}
+
+fn journal_troubles<E: Env>(context: &Context<E>) -> String {
+    let mut troubles = context.shards.logs.journal_troubles();
+    troubles.retain(|it| !(it.needs_replicas && context.image().has_several_brokers()));
+    json!(Vec::from_iter(
+        troubles.iter().map(|it| (&it.what, &it.next))
+    ))
+    .to_string()
 }
 
 fn connections<E: Env>(context: &Context<E>) -> Vec<Connections> {

@@ -1,11 +1,13 @@
-//! A journal whose newest group is damaged, and one that has a disk of its own.
+//! A journal that is damaged or missing, and one that has a disk of its own.
 
 use std::path::PathBuf;
 
 use broker::Limits;
 use env::{Disk, Env};
 use protocol::Str;
-use storage::names::{ENDS_IN_DOUBT, JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX};
+use storage::names::{
+    ENDS_IN_DOUBT, JOURNAL_LOSS_PREFIX, JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX, MAY_LACK_RECORDS,
+};
 use types::ErrorCode;
 use world::Leaves;
 
@@ -123,37 +125,69 @@ fn a_journal_on_its_own_disk_brings_the_records_back() {
     assert_eq!(cluster.append(&topic), Ok(RECORDS));
 }
 
-/// A snapshot from a clean stop has no marker.
+/// The other replicas have the records.
 #[test]
-fn logs_that_do_not_name_a_journal_get_nothing_from_it() {
-    let (mut cluster, topic) = with_records(&[APART], &[2]);
-    cluster.lose_power();
-    let marker = cluster.file(2, JOURNAL_MARKER_PREFIX).unwrap();
-    assert!(cluster.world.lose_directory(cluster.nodes[2], &marker));
-    cluster.start(1..=3);
-    assert_eq!(cluster.file(2, JOURNAL_PREFIX), None);
-    assert!(cluster.append(&topic).unwrap() < RECORDS);
+fn a_cluster_repairs_a_replica_that_has_lost_its_journal() {
+    for (node, settings) in [(1, &[APART][..]), (3, &[])] {
+        let (mut cluster, topic) = with_records(settings, &[1, 2, 3]);
+        cluster.lose_power();
+        for prefix in [JOURNAL_PREFIX, JOURNAL_MARKER_PREFIX] {
+            let path = cluster.file(node, prefix).unwrap();
+            assert!(cluster.world.lose_directory(cluster.nodes[node], &path));
+        }
+        cluster.start([node]);
+        assert!(cluster.file(node, MAY_LACK_RECORDS).is_some());
+        cluster.start((1..=3).filter(|it| *it != node));
+        assert_eq!(cluster.append(&topic), Ok(RECORDS));
+        assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2, 3]);
+        for prefix in [MAY_LACK_RECORDS, JOURNAL_LOSS_PREFIX] {
+            assert_eq!(cluster.file(node, prefix), None);
+        }
+    }
 }
 
 #[test]
-fn no_log_opens_without_the_disk_of_its_journal() {
+fn a_cluster_loses_nothing_if_all_nodes_start_without_the_disks_of_their_journals() {
+    let (mut cluster, topic) = with_records(&[APART], &[1, 2, 3]);
+    for (from, to) in [(APART.1, "/unmounted"), ("/unmounted", APART.1)] {
+        cluster.lose_power();
+        for node in 1..=3 {
+            let machine = cluster.nodes[node];
+            let disk = cluster.world.env(machine).disk().clone();
+            let renaming = disk.rename(from.as_ref(), to.as_ref());
+            cluster.world.block_on(machine, renaming).unwrap().unwrap();
+            let syncing = disk.sync_dir("/".as_ref());
+            cluster.world.block_on(machine, syncing).unwrap().unwrap();
+            cluster.world.kill(machine);
+        }
+        cluster.start(1..=3);
+        assert_eq!(
+            cluster.append(&topic).ok(),
+            (to == APART.1).then_some(RECORDS)
+        );
+    }
+}
+
+#[test]
+fn an_only_replica_waits_until_an_operator_accepts_the_loss_of_its_journal() {
     let (mut cluster, topic) = with_records(&[APART], &[2]);
     cluster.lose_power();
     assert!((cluster.world).lose_directory(cluster.nodes[2], APART.1.as_ref()));
     cluster.start(1..=3);
     assert!(cluster.append(&topic).is_err());
 
-    // The operator gives the journal up, as docs/operating/disks.md says.
-    let (machine, marker) = (
-        cluster.nodes[2],
-        cluster.file(2, JOURNAL_MARKER_PREFIX).unwrap(),
-    );
+    let (machine, mark) = (cluster.nodes[2], cluster.file(2, MAY_LACK_RECORDS).unwrap());
+    cluster.world.kill(machine);
     let disk = cluster.world.env(machine).disk().clone();
-    let renaming = disk.rename(&marker, &marker.with_file_name(ENDS_IN_DOUBT));
-    cluster.world.block_on(machine, renaming).unwrap().unwrap();
+    let accepting = async move {
+        let log = mark.parent().unwrap();
+        storage::journal::accept_losses(&disk, log.parent().unwrap(), &[log.into()]).await
+    };
+    cluster.world.block_on(machine, accepting).unwrap().unwrap();
     cluster.world.kill(machine);
     cluster.start([2]);
     assert!(cluster.append(&topic).is_ok());
+    assert!(cluster.world.list(machine, APART.1.as_ref()).is_empty());
 }
 
 #[test]

@@ -161,6 +161,7 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     };
     add_damage(&mut health, &topics, &items_of(DAMAGED_REPLICAS));
     add_kept_records(&mut health, &items_of(KEPT_RECORDS));
+    admin::cluster::journals::add_troubles(&mut health, &told);
     if health.status == OK {
         let drained = admin::cluster::nodes::drained(admin).await?.into_iter();
         health.findings.extend(drained.map(|node| Finding {

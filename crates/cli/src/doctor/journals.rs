@@ -19,22 +19,14 @@ const CHECK: &str = "journal";
 /// A few bursts do not count.
 const DELAYED_BYTES_MIN: u64 = 256 << 20;
 
-/// Journals that work, and would gain nothing from a disk, get no line.
+/// Journals that would gain nothing from a disk get no line. The health has those that do not work.
 pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
     for id in brokers(admin).await? {
         let findings = Findings::ask(admin, id, &[JOURNALS]).await;
         let journals = findings.and_then(|it| it.ok()?.json::<Vec<JournalUse>>(JOURNALS));
         for journal in journals.into_iter().flatten() {
             let dir = format!("{} on broker {id}", journal.log_dir);
-            if journal.is_failing {
-                let what =
-                    format!("the journal of {dir} cannot be written, so small batches are slow");
-                checks.warn(
-                    CHECK,
-                    what,
-                    "read the event journal_paused in the broker's log",
-                );
-            } else if would_gain(&journal) {
+            if !journal.is_failing && would_gain(&journal) {
                 let what = format!(
                     "the disk of {dir} is often saturated, and its journal has written {} beside {} of records",
                     bytes(journal.journal_bytes),

@@ -84,12 +84,20 @@ pub(super) const EVENTS: &[Event] = events! {
         "Start all brokers, or lower offsets.topic.replication.factor and transaction.state.log.replication.factor.";
     "journal_blocked" "A log cannot take its records from the journal. It takes no more, and soon the other logs of its directory are slower. Nothing is lost."
         "Repair the disk, then restart the node. Do not delete the journal.";
-    "journal_dir_formatted" "The directory of ottla.disk.journal.dir was empty or missing. The node uses it as a new disk."
-        "Nothing if the setting is new. If the journal's disk should be mounted there, stop the node and mount it.";
+    "journal_damaged" "After a crash, the journal is damaged, missing or outdated, or the log directory is older than the journal's disk. The logs get all records that are intact. Records that are known to be lost count as damaged, and in a cluster other replicas restore them."
+        "Check the disk. `ottla cluster health` says whether a partition needs you.";
+    "journal_dir_formatted" "The directory of ottla.disk.journal.dir is new to this node, and was formatted."
+        "Nothing, unless a disk should be mounted there. Then stop the node and mount it.";
+    "journal_dir_unusable" "The disk of ottla.disk.journal.dir is absent, dead or read-only, or belongs to another node. The node runs without a journal: each log syncs its own files, which is slower and loses nothing."
+        "Mount or repair the disk, and restart the node. For a new disk, create the folder that the message names.";
+    "journal_holds_logs" "The journal has lost writes, and these logs may have had their newest records there. They stay closed, so that no offset is used twice. Each opens by itself when another replica leads its partition."
+        "For a partition without another replica, stop the node. Then mount the right disk, or accept the loss with `ottla log repair DIR --yes`.";
     "journal_in_doubt" "The last write to the journal is damaged. A power loss can do that to a write that nobody has acknowledged, but it can also be corruption. The logs open without it, and in a cluster their replicas compare their ends."
         "Check the disk, and start all nodes. For a partition with one replica, check that it has the records that were sent just before the crash.";
-    "journal_paused" "The node cannot write its journal. Each log syncs its own files, which is slower and loses nothing."
-        "Check the free space and the health of the disk. The node tries again by itself.";
+    "journal_paused" "The node cannot write its journal, or the file was deleted or replaced. Each log syncs its own files, which is slower and loses nothing."
+        "Check the free space, the health and the mount of the disk. The node tries again by itself.";
+    "journal_slow" "The disk of ottla.disk.journal.dir is much slower than that of the logs. Each log syncs its own files, which loses nothing."
+        "Check the health and the load of that disk. The node uses it again by itself.";
     "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use. A node that has no keys of its identity provider yet refuses tokens."
         "Correct the file or the server that the message names. The node tries again.";
     "leader_cut_off" "A leader hears neither from the controller nor from one of its followers, so another broker may lead by now. It serves its committed records, but refuses producers and questions about the end of the log."

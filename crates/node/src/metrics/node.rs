@@ -127,12 +127,22 @@ fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
     .of(&rows, |it| it.journal.entry_bytes_max);
     text.gauge(
         "ottla_journal_ends_in_doubt",
-        "1 if the last write to the journal was damaged when the node started.",
+        "1 if the journal was damaged, missing or outdated when the node started.",
     )
     .of(&rows, |it| u8::from(it.journal.has_ends_in_doubt));
     text.gauge(
         "ottla_journal_failing",
-        "1 if the last write to the journal has failed.",
+        "1 while the journal cannot be written, or its disk is not there.",
     )
     .of(&rows, |it| u8::from(it.journal.is_failing));
+    text.gauge(
+        "ottla_journal_slow",
+        "1 while the logs do without the journal, because its disk is slow.",
+    )
+    .of(&rows, |it| u8::from(it.journal.is_slow));
+    text.gauge(
+        "ottla_journal_held_logs",
+        "Logs that stay closed, because the journal may have lost their newest records.",
+    )
+    .of(&rows, |it| it.journal.held_logs);
 }

@@ -102,12 +102,26 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot write the journal of {{ $labels.dir }}, so small batches are slow."
           description: "Check the space and the health of the journal's disk."
+      - alert: JournalIsSlow
+        expr: ottla_journal_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "On {{ $labels.instance }}, the disk of the journal of {{ $labels.dir }} is slow, so the logs do without it."
+          description: "Check the health and the load of the journal's disk."
       - alert: JournalInDoubt
         expr: ottla_journal_ends_in_doubt == 1 and on (job, instance) time() - process_start_time_seconds < 3600
         labels: {severity: warning}
         annotations:
-          summary: "On {{ $labels.instance }}, the last write to the journal of {{ $labels.dir }} was damaged."
-          description: "Run `ottla explain journal_in_doubt`."
+          summary: "On {{ $labels.instance }}, the journal of {{ $labels.dir }} was damaged, missing or outdated at the start."
+          description: "Look for the events `journal_damaged` and `journal_in_doubt` in the node's log."
+      - alert: JournalHoldsLogs
+        expr: ottla_journal_held_logs > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "On {{ $labels.instance }}, logs in {{ $labels.dir }} stay closed, because they may lack their newest records."
+          description: "Run `ottla explain journal_holds_logs`."
       - alert: LinkDoesNotCopy
         expr: sum by (job, link) (ottla_link_partitions{state=~"failing|stopped"}) > 0
         for: 2m

@@ -287,7 +287,13 @@ async fn open_or_replace<E: Env>(
     settings: LogConfig,
     now: Wall,
 ) -> Result<(Log<E::Disk>, Recovered), StorageError> {
+    let was_held = logs.release(&identity).await?;
     match logs.open(identity.clone(), settings.clone(), now).await {
+        Ok((log, found)) if was_held => {
+            let (partition, to) = (identity.topic_partition(), found.log_end);
+            env.observe(env::Seen::Truncated { partition, to });
+            Ok((log, found))
+        }
         Err(error) if !error.is_full() && !error.is_starved() => {
             sometimes!(Uncommon: "a log that cannot be opened is replaced");
             let (partition, to) = (identity.topic_partition(), NextOffset(0));

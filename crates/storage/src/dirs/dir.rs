@@ -91,24 +91,6 @@ impl LogDir {
         LogDir::open(disk, path, node_id, Some(cluster_id), [fresh_id; 2]).await
     }
 
-    /// In a directory for journals: creates the one for the log directory with this id.
-    ///
-    /// # Errors
-    /// The disk fails.
-    pub async fn make_room_for<D: Disk>(
-        &self,
-        disk: &D,
-        id: Uuid,
-    ) -> Result<PathBuf, StorageError> {
-        let path = self.path.join(format!("{id}.journals"));
-        let made = async {
-            disk.create_dir_all(&path).await?;
-            disk.sync_dir(&self.path).await
-        };
-        made.await.map_err(StorageError::io(&path))?;
-        Ok(path)
-    }
-
     #[must_use]
     pub fn cluster_id(&self) -> ClusterId {
         self.cluster_id

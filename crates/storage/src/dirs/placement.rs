@@ -19,6 +19,7 @@ use crate::dirs::logs::Logs;
 use crate::dirs::pulse::Pulse;
 use crate::error::StorageError;
 use crate::recovery::open::read_metadata;
+use crate::write::journal::OwnDisk;
 
 /// One entry of `log.dirs`.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub struct DataDir {
     /// `None` if the directory could not be opened.
     pub id: Option<Uuid>,
     /// The directory of its journal, if that is on another disk. No other log directory uses it.
-    pub journal_dir: Option<PathBuf>,
+    pub journal_dir: Option<OwnDisk>,
     /// Notify this when a write fails because the disk is full.
     pub ran_out: Arc<Notify>,
     pub pulse: Arc<Pulse>,

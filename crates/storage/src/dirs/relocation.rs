@@ -139,6 +139,7 @@ impl<D: Disk> Relocation<D> {
             let reason = "has records only in the journal, so it must open before it can move";
             return Err(StorageError::damaged(&self.source, reason));
         }
+        journal.check_not_held(&self.source)?;
         self.forget_changed_segments().await?;
         let (disk, placement) = (&self.logs.disk, self.logs.placement());
         let parent = &placement.dirs()[self.to].path;

@@ -36,6 +36,17 @@ pub const CLEAN: &str = "clean-shutdown";
 pub const JOURNAL_PREFIX: &str = "journal.";
 /// A file in the log directory, which says that the journal with the same id has had a durable group.
 pub const JOURNAL_MARKER_PREFIX: &str = "needs-journal.";
+/// A file in the log directory, which says how far the journal with the same id reaches. Its name lacks the
+/// word "journal", so that it stays if somebody deletes all files with that word.
+pub const JOURNAL_POSITION_PREFIX: &str = "wal-position.";
+/// An empty file in the log directory, which says that a start has dealt with a loss in the journal with the same id.
+pub const JOURNAL_LOSS_PREFIX: &str = "journal-loss.";
+/// Links a log directory and its folder on the disk of the journals. Both have this file.
+pub const JOURNAL_DISK: &str = "journal-disk";
+/// An empty file of a log that stays closed, because the journal may have lost its newest records.
+pub const MAY_LACK_RECORDS: &str = "may-lack-records";
+/// The owner of a log directory.
+pub const META_PROPERTIES: &str = "meta.properties";
 /// An empty file in the log directory, which says that any log may lack the newest records that it had synced.
 pub const ENDS_IN_DOUBT: &str = "ends-in-doubt";
 

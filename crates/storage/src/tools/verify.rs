@@ -17,7 +17,7 @@ use crate::format::producer_snapshot;
 use crate::format::state::{CleanMarker, Mark, StateFile};
 use crate::recovery::open::read_metadata;
 use crate::segment::forward_reader::ForwardReader;
-use crate::write::journal::{IN_DOUBT, Journal, User};
+use crate::write::journal::{Journal, User, find_losses};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -187,12 +187,13 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
 /// # Errors
 /// One is missing or damaged, or the disk fails.
 pub async fn verify_journals<D: Disk>(disk: &D, log_dir: &Path) -> Result<(), StorageError> {
-    let journal = Journal::new(log_dir, User::Check);
-    journal.load(disk).await?;
-    match journal.has_ends_in_doubt() {
-        true => Err(StorageError::damaged(log_dir, IN_DOUBT)),
-        false => Ok(()),
+    let losses = find_losses(disk, log_dir).await?;
+    if losses.is_empty() {
+        return Ok(());
     }
+    let next = "`ottla log repair` on this directory accepts that, and keeps all that is intact";
+    let reason = format!("{}; {next}", losses.join("; "));
+    Err(StorageError::damaged(log_dir, reason))
 }
 
 /// Offsets that a segment lacks, with the index of their finding.

@@ -77,6 +77,10 @@ impl Node {
 
     pub fn new(disk: MemDisk, size: Size, is_slow: bool) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
+        Node::of(disk, logs, size, is_slow)
+    }
+
+    pub fn of(disk: MemDisk, logs: Logs<MemDisk>, size: Size, is_slow: bool) -> Node {
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
         let (stop, mut stopped) = watch::channel(());
         let (time, clock) = watch::channel(Mono(0));
@@ -198,9 +202,27 @@ pub fn journals(disk: &MemDisk) -> Vec<PathBuf> {
     names.map(|name| Path::new("/data").join(name)).collect()
 }
 
+/// Without those on the file with the journal's position.
+pub fn ops_since(node: &Node, from: usize) -> Vec<Op> {
+    let mut ops = node.disk.ops();
+    let is_position = |path: &Path| {
+        path.to_string_lossy()
+            .contains(storage::names::JOURNAL_POSITION_PREFIX)
+    };
+    let positions = Vec::from_iter(ops.iter().filter_map(|op| match op {
+        Op::Create { path, ino } if is_position(path) => Some(*ino),
+        _ => None,
+    }));
+    ops.drain(..from);
+    ops.retain(
+        |op| !matches!(op, Op::Write { ino, .. } | Op::Sync { ino } if positions.contains(ino)),
+    );
+    ops
+}
+
 /// Without those of blanks.
 pub fn syncs_since(node: &Node, from: usize) -> usize {
-    let ops = &node.disk.ops()[from..];
+    let ops = ops_since(node, from);
     let is_blank = |data: &[u8]| data.len() >= BLOCK && data[..508] == [0; 508];
     let blanks = (ops.iter()).filter(|op| matches!(op, Op::Write { data, .. } if is_blank(data)));
     let syncs = ops.iter().filter(|op| matches!(op, Op::Sync { .. }));

@@ -11,7 +11,7 @@ use crate::common::journal::assert_complete;
 use crate::common::{Fail, Op, now};
 
 fn writes_since(busy: &Busy, from: usize) -> usize {
-    let ops = &busy.node.disk.ops()[from..];
+    let ops = crate::common::journal::ops_since(&busy.node, from);
     (ops.iter().filter(|op| matches!(op, Op::Write { .. }))).count()
 }
 

@@ -21,6 +21,7 @@ mod follower;
 mod full_disk;
 mod journal;
 mod journal_damage;
+mod journal_disk;
 mod kafka_segments;
 mod late_readers;
 mod logs;

@@ -7,6 +7,7 @@
 pub(crate) mod assignments;
 pub(crate) mod committed;
 pub(crate) mod hangs;
+mod journal_disk;
 pub(crate) mod moves;
 
 use std::sync::Arc;
@@ -39,7 +40,7 @@ pub(crate) struct LogDirs<E: Env> {
 /// Opens the directories after `first`, and formats the empty ones. One whose disk fails is offline.
 ///
 /// # Errors
-/// A directory belongs to another node, or has the metadata log. Or that of the journals cannot be used.
+/// A directory belongs to another node, or has the metadata log.
 pub(crate) async fn open<E: Env>(
     env: &E,
     config: &BrokerConfig,
@@ -81,19 +82,7 @@ pub(crate) async fn open<E: Env>(
         };
         dirs.push(DataDir::new(path.clone(), id));
     }
-    if let Some(path) = config.journal_dir() {
-        let (node_id, id) = (config.node_id, fresh_id(&mut random));
-        let home = LogDir::open_for_journals(disk, path, node_id, first.cluster_id(), id).await?;
-        if home.is_new() && !first.is_new() {
-            tracing::warn!(target: LOGGER, event = "journal_dir_formatted", dir = %home.path().display(),
-                "ottla.disk.journal.dir was empty or missing, and is used as a new disk: if the node had journals there before, stop it and mount their disk");
-        }
-        for dir in &mut dirs {
-            if let Some(id) = dir.id {
-                dir.journal_dir = Some(home.make_room_for(disk, id).await?);
-            }
-        }
-    }
+    journal_disk::attach(env, config, first, &mut dirs).await;
     Ok(Logs::in_dirs(
         disk.clone(),
         dirs,

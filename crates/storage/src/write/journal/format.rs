@@ -9,7 +9,7 @@ use types::{NextOffset, Uuid};
 
 use crate::format::state::Mark;
 
-const HEADER: usize = 8 + 8 + 4;
+pub(super) const HEADER: usize = 8 + 8 + 4;
 const ENTRY_HEADER: usize = 2 + 16 + 8 + (8 + 8 + 4 + 4) + 4;
 
 /// Describes the batches of one sync of a log.
@@ -24,7 +24,7 @@ pub(crate) struct Entry<Name> {
     pub(crate) end: Mark,
 }
 
-/// Each with its batches.
+/// Each with its batches. They are empty if the journal has lost them.
 pub(crate) type Entries = Vec<(Entry<String>, Bytes)>;
 
 impl Entry<&str> {
@@ -47,6 +47,12 @@ impl Entry<&str> {
 impl Entry<String> {
     /// Takes the next entry and its batches from `bytes`.
     pub(super) fn decode(bytes: &mut Bytes) -> Option<(Entry<String>, Bytes)> {
+        let (entry, len) = Entry::decode_header(bytes)?;
+        Some((entry, take(bytes, len)?))
+    }
+
+    /// Takes the next entry from `bytes`, up to its batches. Returns it with their size.
+    pub(super) fn decode_header(bytes: &mut Bytes) -> Option<(Entry<String>, usize)> {
         let mut header = take(bytes, ENTRY_HEADER)?;
         let name_len = usize::from(header.get_u16());
         let (topic_id, claim) = (Uuid(header.get_u128().to_be_bytes()), header.get_u64());
@@ -63,15 +69,19 @@ impl Entry<String> {
             claim,
             end,
         };
-        Some((entry, take(bytes, len as usize)?))
+        Some((entry, len as usize))
+    }
+
+    pub(super) fn header_len(&self) -> usize {
+        ENTRY_HEADER + self.name.len()
     }
 }
 
-fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
+pub(super) fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
     (len <= bytes.len()).then(|| bytes.split_to(len))
 }
 
-/// The start of a group's payload. Its entries follow.
+/// The start of a group's payload. Its entries follow, and then [tables](super::tables).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// The logs of all groups before this position have settled.
@@ -84,6 +94,11 @@ pub(super) struct Header {
 /// The size of a group with so many bytes of entries.
 pub(super) const fn group_len(entry_bytes: usize) -> u64 {
     super::sectors::group_len(HEADER + entry_bytes)
+}
+
+/// The room for tables in a group of `len` bytes, which has so many bytes of entries.
+pub(super) fn table_room(len: u64, entry_bytes: usize) -> usize {
+    super::sectors::payload_len(len) - HEADER - entry_bytes
 }
 
 impl Header {
@@ -105,11 +120,12 @@ impl Header {
         }
     }
 
-    /// The header and the entries of a whole payload.
-    pub(super) fn split(payload: &[u8]) -> Option<(Header, Bytes)> {
+    /// The header, the entries and the tables of a whole payload.
+    pub(super) fn split(payload: &[u8]) -> Option<(Header, Bytes, Bytes)> {
         let header = Header::decode(payload);
-        let entries = payload[HEADER..].get(..header.entry_bytes as usize)?;
-        Some((header, Bytes::copy_from_slice(entries)))
+        let mut tables = Bytes::copy_from_slice(&payload[HEADER..]);
+        let entries = take(&mut tables, header.entry_bytes as usize)?;
+        Some((header, entries, tables))
     }
 }
 

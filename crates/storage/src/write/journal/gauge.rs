@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
-use super::Journal;
+use super::{Bypass, Journal};
 use crate::write::schedule::route::{Device, ENTRY_BYTES_MAX};
 
 /// Each sync that is too large raises the limit by this fraction, until the next group. So the journal
@@ -32,8 +32,12 @@ pub struct Sample {
     pub entry_bytes_max: u32,
     /// Whether the logs could lack their newest records when the node started.
     pub has_ends_in_doubt: bool,
-    /// Whether its last write has failed.
+    /// Whether it cannot be written, or its disk is not there.
     pub is_failing: bool,
+    /// Whether the logs do without it, because its disk is slow.
+    pub is_slow: bool,
+    /// The logs that stay closed, because it may have lost their newest records.
+    pub held_logs: usize,
 }
 
 impl Gauge {
@@ -79,7 +83,10 @@ impl Journal {
             delayed_bytes: gauge.delayed_bytes.load(Relaxed),
             entry_bytes_max: gauge.awaited_bytes.load(Relaxed),
             has_ends_in_doubt: state.has_ends_in_doubt,
-            is_failing: state.is_failing,
+            is_failing: self.home.fault().is_some()
+                || matches!(state.bypass, Some(Bypass::Failing(_))),
+            is_slow: state.bypass == Some(Bypass::Slow),
+            held_logs: state.held.len(),
         }
     }
 }

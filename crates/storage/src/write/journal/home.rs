@@ -1,10 +1,11 @@
 //! The files of a journal, and their places.
 //!
-//! The journal can lie on a disk of its own. Its marker always lies beside the logs, so a start
-//! notices if that disk is missing or another one. The marker names the journal's directory. A node
-//! does not follow that name, because the logs may be a copy, and the journal that of their original.
+//! The journal can lie on [a disk of its own](super::own_disk). Its marker and its
+//! [position](super::position) always lie beside the logs, and either proves that the journal must
+//! exist. The marker names the journal's directory. A node does not follow that name, because the logs
+//! may be a copy, and the journal that of their original.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -12,9 +13,11 @@ use env::{Disk, DiskEntry, File, OpenOptions, SyncKind};
 use types::{Uuid, mutant};
 
 use super::format::{file_name, id_of};
+use super::own_disk::{Fault, Link, OwnDisk};
+use super::position::Position;
 use crate::error::StorageError;
 use crate::format::files;
-use crate::format::names::{ENDS_IN_DOUBT, JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX};
+use crate::format::names::{JOURNAL_MARKER_PREFIX, JOURNAL_POSITION_PREFIX, JOURNAL_PREFIX};
 
 pub(crate) struct Home {
     /// The log directory.
@@ -24,8 +27,8 @@ pub(crate) struct Home {
 
 #[derive(PartialEq, Eq)]
 pub(crate) enum User {
-    /// It can have a directory for the journal on another disk.
-    Node(Option<PathBuf>),
+    /// It can have a folder for the journal on another disk.
+    Node(Option<OwnDisk>),
     /// A command that opens logs, and has no settings.
     Repair,
     /// The same, but it changes nothing.
@@ -35,17 +38,27 @@ pub(crate) enum User {
 /// A journal that an earlier process has left.
 pub(super) struct Left {
     pub(super) path: PathBuf,
-    pub(super) has_marker: bool,
+    /// Whether it has a marker or a position.
+    pub(super) is_needed: bool,
     pub(super) is_missing: bool,
 }
 
 impl Home {
-    /// The journal's own directory, if it has one.
-    pub(super) fn apart(&self) -> Option<&Path> {
+    fn own_disk(&self) -> Option<&OwnDisk> {
         match &self.user {
-            User::Node(apart) => apart.as_deref(),
+            User::Node(own_disk) => own_disk.as_ref(),
             User::Repair | User::Check => None,
         }
+    }
+
+    /// The journal's own directory, if it has one.
+    pub(super) fn apart(&self) -> Option<&Path> {
+        self.own_disk().map(|it| &*it.folder)
+    }
+
+    /// Why the node must not write to that directory.
+    pub(super) fn fault(&self) -> Option<&Fault> {
+        self.own_disk()?.fault.as_ref()
     }
 
     /// Where a new journal goes.
@@ -61,36 +74,30 @@ impl Home {
         self.logs.join(file_name(JOURNAL_MARKER_PREFIX, id))
     }
 
-    pub(super) async fn mark<D: Disk>(&self, disk: &D, id: Uuid) -> io::Result<()> {
+    pub(super) fn position(&self, id: Uuid) -> PathBuf {
+        self.logs.join(file_name(JOURNAL_POSITION_PREFIX, id))
+    }
+
+    /// From now on, a start needs the journal.
+    pub(super) async fn mark<D: Disk>(&self, disk: &D, id: Uuid, at: &Position) -> io::Result<()> {
         let marker = disk.open(&self.marker(id), OpenOptions::CREATE).await?;
         if let Some(apart) = self.apart() {
             let name = format!("{}\n", apart.display());
             marker.write_at(0, vec![name.into()]).await?;
             marker.sync(SyncKind::All).await?;
         }
+        (at.write(disk, &self.position(id), OpenOptions::CREATE, id)).await?;
         disk.sync_dir(&self.logs).await
     }
 
-    /// Deletes a file that no log needs any more.
-    pub(super) async fn delete<D: Disk>(&self, disk: &D, id: Uuid, path: &Path) -> io::Result<()> {
+    /// No log needs the journal any more, so it can be deleted after this.
+    pub(super) async fn unmark<D: Disk>(&self, disk: &D, id: Uuid) -> io::Result<()> {
         files::remove(disk, &self.marker(id)).await?;
-        if !mutant!("JRN-unmark") {
-            disk.sync_dir(&self.logs).await?;
+        files::remove(disk, &self.position(id)).await?;
+        match mutant!("JRN-unmark") {
+            true => Ok(()),
+            false => disk.sync_dir(&self.logs).await,
         }
-        files::remove(disk, path).await
-    }
-
-    /// The note outlasts the journal, so that another crash does not end the doubt.
-    pub(super) async fn note_doubt<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
-        if self.user == User::Check || mutant!("JRN-doubt-is-forgotten") {
-            return Ok(());
-        }
-        let path = self.logs.join(ENDS_IN_DOUBT);
-        let noted = async {
-            disk.open(&path, OpenOptions::CREATE).await?;
-            disk.sync_dir(&self.logs).await
-        };
-        noted.await.map_err(StorageError::io(&path))
     }
 
     /// The journals of the log directory with this `listing`.
@@ -100,24 +107,23 @@ impl Home {
         listing: &[DiskEntry],
     ) -> Result<BTreeMap<Uuid, Left>, StorageError> {
         let mut paths = BTreeMap::from_iter(journals(&self.logs, listing));
-        if let Some(apart) = self.apart() {
-            paths.extend(journals(apart, &list(disk, apart).await?));
+        if let Some(apart) = self.apart()
+            && self.fault().is_none_or(|it| it.may_read)
+        {
+            paths.extend(journals_in(disk, apart).await?);
         }
         let unmarked = |path| Left {
             path,
-            has_marker: false,
+            is_needed: false,
             is_missing: false,
         };
         let mut left = BTreeMap::from_iter(paths.into_iter().map(|(id, it)| (id, unmarked(it))));
-        for entry in listing {
-            let Some(id) = id_of(JOURNAL_MARKER_PREFIX, &entry.name) else {
-                continue;
-            };
+        for id in needed_ids(listing) {
             let mut journal = match left.remove(&id) {
                 Some(journal) => journal,
                 None => self.named_by_marker(disk, id).await?,
             };
-            journal.has_marker = true;
+            journal.is_needed = true;
             left.insert(id, journal);
         }
         Ok(left)
@@ -125,20 +131,29 @@ impl Home {
 
     async fn named_by_marker<D: Disk>(&self, disk: &D, id: Uuid) -> Result<Left, StorageError> {
         let marker = self.marker(id);
-        let name = files::read_whole(disk, &marker).await;
-        let name = name.map_err(StorageError::io(&marker))?.unwrap_or_default();
+        let name = match (files::read_whole(disk, &marker).await).map_err(StorageError::io(&marker))
+        {
+            Err(error) if error.is_starved() => return Err(error),
+            name => name.ok().flatten().unwrap_or_default(),
+        };
         let dir = match String::from_utf8_lossy(&name).strip_suffix('\n') {
             Some(name) => PathBuf::from(name),
-            None => self.logs.clone(),
+            None => (Link::read(disk, &self.logs).await).map_or(self.logs.clone(), |it| it.folder),
         };
-        let is_found = !matches!(self.user, User::Node(_))
-            && journals(&dir, &list(disk, &dir).await?).any(|it| it.0 == id);
+        let is_found =
+            !matches!(self.user, User::Node(_)) && journals_in(disk, &dir).await?.contains_key(&id);
         Ok(Left {
             path: dir.join(file_name(JOURNAL_PREFIX, id)),
-            has_marker: true,
+            is_needed: true,
             is_missing: !is_found,
         })
     }
+}
+
+/// The journals that the log directory with this `listing` needs.
+pub(super) fn needed_ids(listing: &[DiskEntry]) -> BTreeSet<Uuid> {
+    let id = |name| id_of(JOURNAL_MARKER_PREFIX, name).or(id_of(JOURNAL_POSITION_PREFIX, name));
+    listing.iter().filter_map(|it| id(&it.name)).collect()
 }
 
 /// A missing directory counts as empty.
@@ -146,6 +161,17 @@ pub(super) async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<DiskEntry>
     match disk.list(dir).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         listing => listing.map_err(StorageError::io(dir)),
+    }
+}
+
+/// A dead disk has none.
+async fn journals_in<D: Disk>(
+    disk: &D,
+    dir: &Path,
+) -> Result<BTreeMap<Uuid, PathBuf>, StorageError> {
+    match list(disk, dir).await {
+        Err(error) if error.is_starved() => Err(error),
+        listing => Ok(journals(dir, &listing.unwrap_or_default()).collect()),
     }
 }
 

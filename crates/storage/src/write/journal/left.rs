@@ -1,50 +1,46 @@
 //! Reads the journals that earlier processes have left.
 //!
 //! Their entries wait in memory until their log is opened. A file is deleted when no log needs it.
+//! [`super::loss`] deals with what is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use env::Disk;
+use types::Uuid;
 
 use super::Journal;
 use super::format::Entries;
-use super::home::list;
-use super::reader::{End, read_entries};
+use super::home::{Left, User, list};
+use super::loss::{Cause, Loss, note_of, noted_ids};
+use super::own_disk::Link;
+use super::position::Position;
+use super::reader::{End, Reading, read_entries};
 use crate::dirs::logs::Logs;
 use crate::error::StorageError;
 use crate::format::files;
-use crate::format::names::ENDS_IN_DOUBT;
+use crate::format::names::{ENDS_IN_DOUBT, JOURNAL_DISK, META_PROPERTIES};
+use crate::write::job::is_starved;
 
-const MISSING: &str = "the journal is missing, so any log of its log directory may lack its newest \
-    records: mount its disk, check ottla.disk.journal.dir, or see \"A damaged journal\" in docs/operating/disks.md";
-const DAMAGED: &str = "the journal is damaged beyond repair, so any log of its log directory may lack \
-    its newest records: see \"A damaged journal\" in docs/operating/disks.md";
-pub(crate) const IN_DOUBT: &str = "the last write to the journal is damaged: either a power loss has \
-    interrupted it, or the logs lack acknowledged records; in a cluster, the replicas compare their logs";
-
-/// The journal that keeps all logs closed, and why.
-pub(super) type Fault = (PathBuf, &'static str);
-
+#[derive(Default)]
 pub(super) struct OldFile {
-    path: PathBuf,
+    /// `None` if the file is missing, or this process must not delete it.
+    path: Option<PathBuf>,
     /// The directories of the logs that have entries there.
     logs: BTreeSet<String>,
+    /// It has the note of a loss, and stays while any log is held.
+    has_note: bool,
 }
 
 impl<D: Disk> Logs<D> {
     /// Whether a log may lack the newest records that it had synced. Ask before any log is opened.
     pub async fn has_ends_in_doubt(&self) -> bool {
         for (dir, journal) in self.placement().dirs().iter().zip(self.journals.iter()) {
-            if !dir.is_online() {
-                continue;
-            }
-            match journal.load(&self.disk).await {
-                Ok(()) if !journal.has_ends_in_doubt() => {}
-                // No log opens.
-                Err(StorageError::Damaged { .. }) => {}
-                // After an error, a later attempt can find a doubt.
-                Ok(()) | Err(_) => return true,
+            // After an error, a later attempt can find a doubt.
+            if dir.is_online()
+                && (journal.load(&self.disk).await.is_err() || journal.has_ends_in_doubt())
+            {
+                return true;
             }
         }
         false
@@ -78,7 +74,8 @@ impl Journal {
     }
 
     pub(super) fn drop_old_entries(&self, name: &str) {
-        if self.lock().old_entries.remove(name).is_some() {
+        let mut state = self.lock();
+        if state.old_entries.remove(name).is_some() | state.held.remove(name) {
             self.wake.notify_one();
         }
     }
@@ -91,13 +88,19 @@ impl Journal {
         }
         let unneeded: Vec<_> = {
             let state = self.lock();
-            let is_needed =
-                |file: &OldFile| state.old_entries.keys().any(|it| file.logs.contains(it));
+            let is_needed = |file: &OldFile| {
+                file.has_note && !state.held.is_empty()
+                    || state.old_entries.keys().any(|it| file.logs.contains(it))
+            };
             let files = state.old_files.iter().filter(|(_, file)| !is_needed(file));
-            files.map(|(id, file)| (*id, file.path.clone())).collect()
+            let paths = |id, file: &OldFile| {
+                let note = file.has_note.then(|| note_of(self.dir(), id));
+                Vec::from_iter(note.into_iter().chain(file.path.clone()))
+            };
+            files.map(|(id, file)| (*id, paths(*id, file))).collect()
         };
-        for (id, path) in unneeded {
-            if self.home.delete(disk, id, &path).await.is_ok() {
+        for (id, paths) in unneeded {
+            if self.delete(disk, id, &paths).await.is_ok() {
                 self.lock().old_files.remove(&id);
             }
         }
@@ -107,52 +110,49 @@ impl Journal {
     /// Reads the files of earlier processes, once.
     pub(crate) async fn load<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
         let load = || Box::pin(self.read_all(disk));
-        match self.loaded.get_or_try_init(load).await? {
-            Ok(()) => Ok(()),
-            Err((path, reason)) => Err(StorageError::damaged(path, *reason)),
-        }
+        self.loaded.get_or_try_init(load).await.copied()
     }
 
-    async fn read_all<D: Disk>(&self, disk: &D) -> Result<Result<(), Fault>, StorageError> {
+    async fn read_all<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
         let listing = list(disk, self.dir()).await?;
         let names: BTreeSet<_> = listing.iter().map(|it| &*it.name).collect();
-        let mut is_in_doubt = names.contains(ENDS_IN_DOUBT);
         let (mut files, mut by_log) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut losses, mut needed) = (BTreeMap::new(), BTreeSet::new());
         for (id, left) in self.home.left(disk, &listing).await? {
-            let path = left.path;
-            if left.is_missing {
-                return Ok(Err((path, MISSING)));
-            }
-            if !left.has_marker && !path.starts_with(self.dir()) {
-                // No log needs it. The logs may be a snapshot, and its entries far beyond their ends.
-                let logs = BTreeSet::new();
-                files.insert(id, OldFile { path, logs });
-                continue;
-            }
-            let read = read_entries(disk, &path, id, left.has_marker).await;
-            let Some((entries, end)) = read.map_err(StorageError::io(&path))? else {
-                return Ok(Err((path, DAMAGED)));
-            };
-            match end {
-                End::Clean => {}
-                End::Torn => {
-                    tracing::info!(target: "ottla_storage::journal", file = %path.display(),
-                    "the last write to the journal was interrupted before any acknowledgement, and is dropped")
-                }
-                End::InDoubt => {
-                    tracing::error!(target: "ottla_storage::journal", event = "journal_in_doubt",
-                        file = %path.display(), "{IN_DOUBT}");
-                    self.home.note_doubt(disk).await?;
-                    is_in_doubt = true;
-                }
+            let reading = self.read_left(disk, id, &left).await?;
+            if left.is_needed {
+                needed.insert(id);
+                losses.extend(Loss::of(&left.path, &reading).map(|it| (id, it)));
             }
             let mut logs = BTreeSet::new();
-            for (entry, batches) in entries {
+            for (entry, batches) in reading.entries {
                 logs.insert(entry.name.clone());
                 let of_log = by_log.entry(entry.name.clone()).or_default();
                 of_log.push((entry, batches));
             }
-            files.insert(id, OldFile { path, logs });
+            let may_delete = self.home.fault().is_none() || left.path.starts_with(self.dir());
+            let file = OldFile {
+                path: (may_delete && !left.is_missing).then_some(left.path),
+                logs,
+                has_note: false,
+            };
+            files.insert(id, file);
+        }
+        let link = self.compare_links(disk, &mut losses).await;
+        let noted = noted_ids(&listing);
+        let verdict = (self.hold_logs(disk, &listing, &losses, &noted, &needed)).await?;
+        for id in noted.iter().chain(losses.keys()) {
+            files.entry(*id).or_default().has_note = true;
+        }
+        if let Some((link, true)) = &link {
+            let stored = link.write(disk, self.dir()).await;
+            // Without a loss, the first journal can store it just as well.
+            if !losses.is_empty() {
+                stored.map_err(StorageError::io(self.dir()))?;
+            }
+        }
+        if self.home.user == User::Node(None) && needed.is_empty() && names.contains(JOURNAL_DISK) {
+            let _ = files::remove(disk, &self.dir().join(JOURNAL_DISK)).await;
         }
         by_log.retain(|name, entries| {
             entries.sort_by_key(|(entry, _)| entry.claim);
@@ -160,7 +160,68 @@ impl Journal {
         });
         let mut state = self.lock();
         (state.old_files, state.old_entries) = (files, by_log);
-        state.has_ends_in_doubt = is_in_doubt;
-        Ok(Ok(()))
+        state.has_ends_in_doubt = names.contains(ENDS_IN_DOUBT) || !verdict.new.is_empty();
+        state.has_holes = !losses.is_empty();
+        state.has_owner = names.contains(META_PROPERTIES);
+        state.generation = link.map_or(0, |(link, _)| link.generation);
+        (state.held, state.held_for, state.new_losses) = (verdict.held, verdict.cause, verdict.new);
+        Ok(())
+    }
+
+    async fn read_left<D: Disk>(
+        &self,
+        disk: &D,
+        id: Uuid,
+        left: &Left,
+    ) -> Result<Reading, StorageError> {
+        let (path, is_apart) = (&left.path, !left.path.starts_with(self.dir()));
+        if left.is_missing {
+            return Ok(Reading::nothing(Cause::Missing));
+        }
+        if !left.is_needed && is_apart {
+            // The logs may be a snapshot, and its entries far beyond their ends.
+            return Ok(Reading::default());
+        }
+        let read = async {
+            let stored = Position::read(disk, &self.home.position(id), id).await?;
+            let mut reading = read_entries(disk, path, id, left.is_needed, stored.as_ref()).await?;
+            if is_apart && stored.is_some_and(|it| it.settled < reading.settled) {
+                reading.lose_end(Cause::OutdatedLogs);
+            }
+            Ok(reading)
+        };
+        match read.await {
+            Err(error) if is_starved(&error) => Err(StorageError::io(path)(error)),
+            Err(_) => Ok(Reading::nothing(Cause::Unreadable)),
+            Ok(reading) => {
+                if reading.end == End::Torn && reading.cause.is_none() {
+                    tracing::info!(target: "ottla_storage::journal", file = %path.display(),
+                    "the last write to the journal was interrupted before any acknowledgement, and is dropped")
+                }
+                Ok(reading)
+            }
+        }
+    }
+
+    /// The link that the log directory should have with the journal's own disk, and whether it has
+    /// another one.
+    async fn compare_links<D: Disk>(
+        &self,
+        disk: &D,
+        losses: &mut BTreeMap<Uuid, Loss>,
+    ) -> Option<(Link, bool)> {
+        let folder = self.home.apart().filter(|_| self.home.fault().is_none())?;
+        let ours = (Link::read(disk, self.dir()).await).filter(|it| it.folder == folder);
+        let generation = Link::read(disk, folder).await.map_or(0, |it| it.generation);
+        match ours {
+            Some(ours) if ours.generation >= generation => return Some((ours, false)),
+            Some(_) => {
+                let loss = Loss::of(folder, &Reading::nothing(Cause::OutdatedLogs));
+                losses.extend(loss.map(|it| (Uuid(u128::from(generation).to_be_bytes()), it)));
+            }
+            None => {}
+        }
+        let folder = folder.into();
+        Some((Link { folder, generation }, true))
     }
 }

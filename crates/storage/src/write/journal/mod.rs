@@ -16,15 +16,20 @@
 //!   a file at the same time, and a failure is kept until the node stops. The entries stay, too.
 //! * No claim proves an entry yet, so each sector proves itself, and parity repairs it ([`sectors`]).
 //!   If that cannot tell a torn write from damage, the replicas compare their logs ([`reader`]).
-//! * No log knows that it has entries. So a *marker* exists from before the first answer until all
-//!   logs have settled. With it, a journal that is missing, empty or too short counts as damaged.
+//! * No log knows that it has entries. So a *marker* and the journal's [`position`] lie beside the logs,
+//!   from before the first answer until all logs have settled. With them, a start notices a journal
+//!   that is missing, cut or outdated. [`loss`] says what it costs.
 
 mod files;
 mod format;
 mod gauge;
 mod home;
+mod lag;
 mod left;
+mod loss;
 mod memory;
+mod own_disk;
+mod position;
 mod reader;
 mod replay;
 mod rings;
@@ -32,15 +37,19 @@ mod sectors;
 mod settling;
 mod space;
 mod successor;
+mod tables;
+mod trouble;
 mod two_rings;
+mod watch;
 mod writer;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use env::Wall;
+use env::{Disk, OpenOptions, Wall};
 use tokio::sync::{Notify, OnceCell, oneshot};
 use types::{TopicPartition, Uuid, mutant, sometimes};
 
@@ -52,14 +61,20 @@ use self::gauge::Gauge;
 pub use self::gauge::Sample;
 use self::home::Home;
 pub(crate) use self::home::User;
-pub(crate) use self::left::IN_DOUBT;
-use self::left::{Fault, OldFile};
+use self::left::OldFile;
+use self::loss::Loss;
+pub use self::loss::{accept_losses, find_losses};
 pub(crate) use self::memory::Memory;
+pub use self::own_disk::{OwnDisk, Owner};
 pub use self::reader::has_needed_groups;
 pub use self::space::Size;
 use self::successor::Successor;
 pub(crate) use self::successor::{Announcer, Handover};
+pub use self::trouble::Trouble;
+use self::watch::Bypass;
 pub use self::writer::Writer;
+use crate::format::files::remove;
+use crate::format::names::META_PROPERTIES;
 use crate::write::job::Failure;
 
 /// The claims of a new log are numbered from above the result. Logs that were created in different
@@ -85,7 +100,7 @@ fn follows(floor: u64, claim: u64) -> bool {
 pub(crate) struct Journal {
     home: Home,
     /// Set when the files of earlier processes are read.
-    loaded: OnceCell<Result<(), Fault>>,
+    loaded: OnceCell<()>,
     pub(crate) gauge: Gauge,
     state: Mutex<State>,
     /// Notified when the writer has something to do.
@@ -110,8 +125,18 @@ struct State {
     old_entries: BTreeMap<String, Entries>,
     /// At the start, any log could lack the newest records that an earlier process had synced.
     has_ends_in_doubt: bool,
-    /// The last write has failed.
-    is_failing: bool,
+    /// Entries can be missing between those of a log.
+    has_holes: bool,
+    /// The losses that this start was the first to find.
+    new_losses: Vec<Loss>,
+    /// The directories of the logs that [stay closed](loss), and the reason.
+    held: BTreeSet<String>,
+    held_for: String,
+    /// The log directory had `meta.properties` at the start.
+    has_owner: bool,
+    /// That of its [`own_disk::Link`].
+    generation: u64,
+    bypass: Option<Bypass>,
     is_disk_full: bool,
 }
 
@@ -348,6 +373,25 @@ impl Journal {
     pub(crate) fn forget(&self, partition: TopicPartition, name: &str) {
         let _files = self.lock().unsettled.remove(&partition);
         self.drop_old_entries(name);
+    }
+
+    /// Deletes the files of a journal that no log needs any more.
+    async fn delete<D: Disk>(&self, disk: &D, id: Uuid, paths: &[PathBuf]) -> io::Result<()> {
+        self.check_mounted(disk).await?;
+        self.home.unmark(disk, id).await?;
+        for path in paths {
+            remove(disk, path).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the disk of the log directory was unmounted. Nothing may be written in its place.
+    async fn check_mounted<D: Disk>(&self, disk: &D) -> io::Result<()> {
+        if !self.lock().has_owner {
+            return Ok(());
+        }
+        let owner = self.dir().join(META_PROPERTIES);
+        disk.open(&owner, OpenOptions::READ).await.map(drop)
     }
 
     /// On a full disk, the journal gives its space back.

@@ -1,7 +1,8 @@
 //! Finds the groups in the file of a journal. Only those that logs may need stay in memory.
 //!
 //! A group begins only when the one before is durable, so only the newest can be torn. If parity
-//! cannot complete it, its sectors decide how the journal [ends](End).
+//! cannot complete it, its sectors decide how the journal [ends](End). Any other incomplete group is
+//! damaged, and so is one before the [stored position](super::position). Its intact entries still count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,19 +12,27 @@ use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 use types::{Uuid, mutant, sometimes};
 
-use super::format::{Entries, Entry, Header, group_len, id_of};
+use super::format::{Entries, Entry, HEADER, Header, group_len, id_of};
+use super::loss::Cause;
+use super::position::Position;
 use super::sectors::{Found, Key, SECTOR, Stamp};
+use super::tables::Table;
 use super::two_rings;
 use crate::format::names::JOURNAL_PREFIX;
 use crate::write::job::is_starved;
 use crate::write::tail::BLOCK;
 
 const PIECE_BYTES: u64 = 1 << 20;
+/// A file with unreadable blocks is read again, until the same ones fail twice.
+const READINGS_MAX: usize = 4;
+/// The header of an entry has at most so many bytes.
+const ENTRY_HEADER_MAX: usize = 512;
 
 /// What follows the last complete group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum End {
     /// No later group has begun.
+    #[default]
     Clean,
     /// A sector of the next group was never written, so no log got an answer for that group.
     Torn,
@@ -32,20 +41,64 @@ pub(super) enum End {
     InDoubt,
 }
 
-/// The entries that logs may need. `None` if some are missing.
+/// What a journal has, and what it lacks.
+#[derive(Default)]
+pub(super) struct Reading {
+    /// The entries that logs may need, in the order of their groups.
+    pub(super) entries: Entries,
+    pub(super) end: End,
+    /// The logs of all groups before this position have settled.
+    pub(super) settled: u64,
+    /// Why entries are missing that were durable.
+    pub(super) cause: Option<Cause>,
+    /// Unknown entries are missing, the last of them before this index of `entries`.
+    pub(super) last_hole: Option<usize>,
+}
+
+impl Reading {
+    pub(super) fn nothing(cause: Cause) -> Reading {
+        let mut reading = Reading::default();
+        reading.lose_end(cause);
+        reading
+    }
+
+    /// Unknown entries are missing after those so far.
+    pub(super) fn lose_end(&mut self, cause: Cause) {
+        (self.cause, self.last_hole) = (Some(cause), Some(self.entries.len()));
+    }
+}
+
+/// Reads a journal. If it `is_needed`, logs have got answers from it. Its log directory has the `stored` position.
 pub(super) async fn read_entries<D: Disk>(
     disk: &D,
     path: &Path,
     id: Uuid,
-    has_marker: bool,
-) -> io::Result<Option<(Entries, End)>> {
-    let mut content = Content::new(id);
-    read_pieces(disk, path, |piece| content.search(piece)).await?;
-    if content.has_two_rings {
-        let content = two_rings::Content::read(disk, path, id).await?;
-        return Ok(content.entries(has_marker).map(|it| (it, End::Clean)));
+    is_needed: bool,
+    stored: Option<&Position>,
+) -> io::Result<Reading> {
+    let (mut content, mut unreadable) = (Content::new(id), BTreeSet::new());
+    for _ in 0..READINGS_MAX {
+        content = Content::new(id);
+        let failed = read_pieces(disk, path, |piece| content.search(piece)).await?;
+        if failed.is_empty() || std::mem::replace(&mut unreadable, failed) == unreadable {
+            break;
+        }
     }
-    Ok(content.entries(has_marker))
+    if !content.has_two_rings {
+        return Ok(content.reading(is_needed, stored));
+    }
+    let (content, mut reading) = (
+        two_rings::Content::read(disk, path, id).await?,
+        Reading::default(),
+    );
+    match content.entries(is_needed) {
+        Some(entries) => reading.entries = entries,
+        None => {
+            reading.entries = content.intact_entries();
+            reading.lose_end(Cause::Damaged);
+        }
+    }
+    Ok(reading)
 }
 
 /// Gives the bytes of a file to `take`, with zeros for the blocks that cannot be read. Returns their
@@ -90,7 +143,7 @@ pub fn has_needed_groups(file_name: &str, bytes: &[u8]) -> bool {
     id_of(JOURNAL_PREFIX, file_name).is_some_and(|id| {
         let mut content = Content::new(id);
         content.search(bytes);
-        content.entries(false).is_some()
+        content.reading(false, None).cause.is_none()
     })
 }
 
@@ -103,6 +156,8 @@ struct Content {
     /// The highest [`Header::settled`].
     settled: Option<u64>,
     has_two_rings: bool,
+    /// The tables of the groups that are not complete, by position.
+    tables: BTreeMap<u64, Table>,
 }
 
 struct Group {
@@ -119,6 +174,7 @@ impl Content {
             groups: BTreeMap::new(),
             settled: None,
             has_two_rings: false,
+            tables: BTreeMap::new(),
         }
     }
 
@@ -160,36 +216,139 @@ impl Content {
         }
     }
 
-    fn entries(mut self, has_marker: bool) -> Option<(Entries, End)> {
+    fn reading(mut self, is_needed: bool, stored: Option<&Position>) -> Reading {
         // The newest header can be one that only parity has.
         let mut groups = self.groups.values_mut().rev();
         if let Some(header) = groups.find_map(|it| it.found.repaired().map(Header::decode)) {
             self.note(header);
         }
-        let Some(mut position) = self.settled else {
-            return (!has_marker).then(|| (Vec::new(), End::Clean));
-        };
-        let (mut entries, mut next_at) = (Vec::new(), 0);
-        let unfinished = loop {
-            let Some(mut group) = self.groups.remove(&position) else {
-                break None;
+        // Without any header, the stored position says where the needed groups begin.
+        let Some(settled) = self.settled.or(stored.map(|it| it.settled)) else {
+            return match is_needed {
+                true => Reading::nothing(Cause::Damaged),
+                false => Reading::default(),
             };
-            let Some(payload) = group.found.repaired() else {
-                break Some(group);
-            };
-            let (header, mut rest) = Header::split(payload)?;
-            while !rest.is_empty() {
-                entries.push(Entry::decode(&mut rest)?);
-            }
-            (position, next_at) = (position + group.found.len(), header.next_at);
         };
-        if !self.groups.is_empty() && !mutant!("JRN-tail") {
-            return None;
+        let mut complete = self.take_complete_groups();
+        if let Some(stored) = stored {
+            self.add_tables(stored.tables.clone(), &complete);
         }
-        let (copies, len, end) = match unfinished {
-            Some(group) => (group.copies, group.found.len(), End::Torn),
+        let mut reading = Reading {
+            settled,
+            ..Reading::default()
+        };
+        let (unneeded, head) = stored.map_or((0, 0), |it| (it.settled, it.head));
+        let (mut position, mut next_at) = (settled, None);
+        loop {
+            if let Some(mut group) = complete.remove(&position) {
+                (reading.entries).extend(std::iter::from_fn(|| Entry::decode(&mut group.entries)));
+                (position, next_at) = (position + group.len, Some(group.next_at));
+                continue;
+            }
+            let later = [
+                complete.range(position + 1..).next().map(|it| *it.0),
+                self.groups.range(position + 1..).next().map(|it| *it.0),
+            ];
+            match later.into_iter().flatten().min() {
+                // The logs of these groups have settled, although no group says so yet.
+                Some(later) if position < unneeded => {
+                    (position, next_at) = (later.min(unneeded), None);
+                }
+                Some(later) if !mutant!("JRN-tail") => {
+                    (position, next_at) = (self.salvage(position, later, &mut reading), None);
+                }
+                _ => break,
+            }
+        }
+        match self.end(position, next_at) {
+            // Without a marker, no log has got an answer, or all have settled.
+            _ if !is_needed => {}
+            // The place had blanks or older groups, so the file was cut.
+            None => reading.lose_end(Cause::Damaged),
+            Some(End::Clean | End::Torn) if position < head => reading.lose_end(Cause::Outdated),
+            Some(end) => {
+                reading.end = end;
+                while position < head {
+                    position = self.salvage(position, head, &mut reading);
+                }
+            }
+        }
+        reading
+    }
+
+    /// Leaves the other groups, and collects their tables.
+    fn take_complete_groups(&mut self) -> BTreeMap<u64, Complete> {
+        let (mut complete, mut tables) = (BTreeMap::new(), Vec::new());
+        self.groups.retain(|position, group| {
+            let len = group.found.len();
+            let Some((header, entries, rest)) = group.found.repaired().and_then(Header::split)
+            else {
+                return true;
+            };
+            let next_at = header.next_at;
+            let group = Complete {
+                len,
+                next_at,
+                entries,
+            };
+            complete.insert(*position, group);
+            tables.push(rest);
+            false
+        });
+        for tables in tables {
+            self.add_tables(tables, &complete);
+        }
+        complete
+    }
+
+    fn add_tables(&mut self, mut bytes: Bytes, complete: &BTreeMap<u64, Complete>) {
+        let tables = std::iter::from_fn(|| Table::decode(&mut bytes));
+        (self.tables).extend(tables.filter(|(position, _)| !complete.contains_key(position)));
+    }
+
+    /// Adds what is known of the damaged group at `position`. Returns the position of the next group of
+    /// which anything is known, which is `later` at most.
+    fn salvage(&self, position: u64, later: u64, reading: &mut Reading) -> u64 {
+        sometimes!(Rare: "a durable group of a journal is damaged");
+        let found = self.groups.get(&position).map(|it| &it.found);
+        let intact =
+            |at: usize, len: usize| Some(Bytes::copy_from_slice(found?.intact(at..at + len)?));
+        let mut at = HEADER;
+        if let Some(table) = self.tables.get(&position) {
+            reading.cause = Some(Cause::Damaged);
+            for (entry, len) in table.entries() {
+                let start = at + entry.header_len();
+                (reading.entries).push((entry, intact(start, len).unwrap_or_default()));
+                at = start + len;
+            }
+            return position + table.len;
+        }
+        // A log has one entry in a group, so those that follow here are later than all that it has lost.
+        reading.lose_end(Cause::Damaged);
+        let Some(found) = found else {
+            let tables = self.tables.range(position + 1..later);
+            return tables.map(|it| *it.0).next().unwrap_or(later);
+        };
+        let end =
+            intact(0, HEADER).map_or(0, |it| HEADER + Header::decode(&it).entry_bytes as usize);
+        while at < end
+            && let Some(mut header) = intact(at, ENTRY_HEADER_MAX.min(end - at))
+            && let Some((entry, len)) = Entry::decode_header(&mut header)
+        {
+            let start = at + entry.header_len();
+            (reading.entries).push((entry, intact(start, len).unwrap_or_default()));
+            at = start + len;
+        }
+        position + found.len()
+    }
+
+    /// How the journal ends, if the group at `position` is not complete, and no later one has begun. It would
+    /// begin at `next_at` in the file. `None` if the file ends before.
+    fn end(&self, position: u64, next_at: Option<u64>) -> Option<End> {
+        let (copies, len, end) = match self.groups.get(&position) {
+            Some(group) => (group.copies.clone(), group.found.len(), End::Torn),
             // The smallest group would be there.
-            None => ([(next_at, 0)].into(), group_len(0), End::Clean),
+            None => ([(next_at?, 0)].into(), group_len(0), End::Clean),
         };
         let places = copies.into_iter().filter_map(|(at, own)| {
             let sectors = self.is_valid.get(at as usize / SECTOR..)?;
@@ -197,16 +356,17 @@ impl Content {
         });
         let has_older =
             |(sectors, own): (&[bool], _)| sectors.iter().filter(|it| **it).count() > own;
-        match places.map(has_older).max() {
-            // Without a marker, no log has got an answer, or all have settled.
-            _ if !has_marker => Some((entries, end)),
-            // The place had blanks or older groups, so the file was cut.
-            None => None,
-            Some(false) if !mutant!("JRN-doubt-is-torn") => {
-                sometimes!(Rare: "the newest group of a journal is in doubt");
-                Some((entries, End::InDoubt))
-            }
-            Some(_) => Some((entries, end)),
+        if places.map(has_older).max()? || mutant!("JRN-doubt-is-torn") {
+            return Some(end);
         }
+        sometimes!(Rare: "the newest group of a journal is in doubt");
+        Some(End::InDoubt)
     }
+}
+
+struct Complete {
+    /// Its size in the file.
+    len: u64,
+    next_at: u64,
+    entries: Bytes,
 }

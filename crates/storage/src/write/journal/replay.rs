@@ -16,6 +16,7 @@ use crate::dirs::log_dir::{read_state, set_aside};
 use crate::dirs::logs::Logs;
 use crate::error::StorageError;
 use crate::format::claims::{Claim, Claims};
+use crate::format::index::chain;
 use crate::format::proof::{Waypoint, Waypoints};
 use crate::format::state::{Mark, StateFile};
 use crate::format::{files, names};
@@ -43,6 +44,7 @@ impl<D: Disk> Log<D> {
         let known = (state.map(|it| (it.claims_floor, it.recovery)))
             .or(newest.map(|it| (it.number, it.confirmed)));
         let mut entries = journal.old_entries(self.dir.disk(), self.dir()).await?;
+        journal.check_not_held(self.dir())?;
         let topic_id = self.identity().topic_id;
         entries.retain(|(entry, _)| known.is_some_and(|it| is_needed(entry, topic_id, it)));
         let Some((last, _)) = entries.last() else {
@@ -58,11 +60,15 @@ impl<D: Disk> Log<D> {
         if claims == Claims::Damaged || newest.is_some_and(|it| it.number > last.claim) {
             return Ok(claims);
         }
-        let known = newest.filter(|it| it.intended.segment == last.end.segment);
-        let known = (known.into_iter()).flat_map(|it| it.waypoints.iter().copied());
+        let newest = newest.filter(|it| it.intended.segment == last.end.segment);
+        let known = (newest.into_iter()).flat_map(|it| it.waypoints.iter().copied());
         let ends = entries.iter().map(|(entry, _)| Waypoint::from(entry.end));
         let waypoints: Waypoints = BTreeSet::from_iter(known.chain(ends)).into_iter().collect();
-        let waypoints = waypoints.before(last.end.position);
+        let mut waypoints = waypoints.before(last.end.position);
+        if journal.lock().has_holes {
+            waypoints.extend(newest.map(|it| Waypoint::from(it.intended)));
+            waypoints.extend(edges_of_holes(&entries));
+        }
         Ok(Claims::Intact(Some(Claim::confirming(
             last.claim, last.end, waypoints,
         ))))
@@ -114,6 +120,42 @@ impl<D: Disk> Logs<D> {
     }
 }
 
+/// The waypoints around each run of intact entries. With them, a hole costs no batch beside it.
+fn edges_of_holes(entries: &[(Entry<String>, Bytes)]) -> Vec<Waypoint> {
+    let intact = Vec::from_iter(entries.iter().filter(|(_, batches)| !batches.is_empty()));
+    let mut edges = Vec::new();
+    for run in intact.chunk_by(|a, b| a.0.end.position == start(b)) {
+        let (first, batches) = run[0];
+        let mut headers = Vec::new();
+        let mut rest = &batches[..];
+        while let Ok(header) = BatchHeader::parse(rest) {
+            rest = rest.get(header.total_size()..).unwrap_or_default();
+            headers.push(header);
+        }
+        edges.push(Waypoint {
+            position: start(run[0]),
+            chain: headers.iter().rfold(first.end.chain, chain_before),
+        });
+        edges.extend(run.last().map(|(last, _)| Waypoint::from(last.end)));
+    }
+    edges
+}
+
+/// The inverse of [`chain`]. That is a CRC-32C of 28 bytes, which begin with the earlier value.
+fn chain_before(after: u32, header: &BatchHeader) -> u32 {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let step_back = |crc: u32, _| match crc >> 31 {
+        0 => crc << 1,
+        _ => (crc ^ POLYNOMIAL) << 1 | 1,
+    };
+    ((0..28 * 8).fold(after ^ chain(0, header), step_back)).swap_bytes()
+}
+
+/// Where the batches of an intact entry begin in their segment.
+fn start((entry, batches): &(Entry<String>, Bytes)) -> u32 {
+    entry.end.position - batches.len() as u32
+}
+
 /// Whether a log needs an entry. Its files have the claims up to `floor`, and batches up to `end`.
 fn is_needed(entry: &Entry<String>, topic_id: Uuid, (floor, end): (u64, Mark)) -> bool {
     let is_current = follows(floor, entry.claim) && entry.end.offset > end.offset;
@@ -136,12 +178,10 @@ async fn write_again<D: Disk>(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened.map_err(StorageError::io(&path))?,
     };
-    let start = |(entry, batches): &(Entry<String>, Bytes)| {
-        u64::from(entry.end.position) - batches.len() as u64
-    };
-    for run in entries.chunk_by(|a, b| u64::from(a.0.end.position) == start(b)) {
+    let intact = Vec::from_iter(entries.iter().filter(|(_, batches)| !batches.is_empty()));
+    for run in intact.chunk_by(|a, b| a.0.end.position == start(b)) {
         let batches = run.iter().map(|(_, batches)| batches.clone());
-        file.write_at(start(&run[0]), batches.collect())
+        file.write_at(start(run[0]).into(), batches.collect())
             .await
             .map_err(StorageError::io(&path))?;
     }

@@ -62,7 +62,7 @@ impl<D: Disk> Rings<D> {
         })
     }
 
-    /// Makes a group with these pieces of entries durable. Returns the bytes that the disk has got.
+    /// Makes a group with these pieces of entries and tables durable. Returns the bytes that the disk has got.
     pub(super) async fn write(&mut self, place: &Place, entries: &[&[u8]]) -> io::Result<u64> {
         let lead = (self.size.ring_bytes() / 64).min(LEAD_BYTES);
         let lead = lead.next_multiple_of(u64::from(BLOCK)).max(2 * place.len);

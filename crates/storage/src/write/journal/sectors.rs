@@ -10,6 +10,8 @@
 //! A group with `n` parity blocks has `n` *stripes*, which take its blocks in turn. The payloads of a
 //! stripe have an XOR of zero. So any `n` blocks in a row can be repaired.
 
+use std::ops::Range;
+
 use env::DiskBuffer;
 use types::{Uuid, mutant};
 
@@ -28,6 +30,12 @@ const COUNT_BITS: u32 = 10;
 pub(super) const fn group_len(payload: usize) -> u64 {
     let blocks = payload.div_ceil(SECTORS * PAYLOAD);
     ((blocks + blocks.div_ceil(STRIPE_BLOCKS)) * BLOCK) as u64
+}
+
+/// The size of the payload of a group with `len` bytes.
+pub(super) fn payload_len(len: u64) -> usize {
+    let blocks = len as usize / BLOCK;
+    (blocks - stripes(blocks)) * SECTORS * PAYLOAD
 }
 
 fn stripes(blocks: usize) -> usize {
@@ -196,19 +204,22 @@ impl Found {
         // Sectors so far apart are at the same place in neighbouring blocks of a stripe.
         let step = stripes(all / SECTORS) * SECTORS;
         for missing in 0..all - step {
-            if self.is_present[missing] {
+            let others = (missing % step..all).step_by(step);
+            let others = others.filter(|it| *it != missing);
+            if self.is_present[missing] || !others.clone().all(|it| self.is_present[it]) {
                 continue;
             }
             let mut payload = [0; PAYLOAD];
-            for other in (missing % step..all).step_by(step) {
-                if other != missing && !self.is_present[other] {
-                    return None;
-                }
-                xor(&mut payload, &self.payloads[other]);
-            }
+            others.for_each(|it| xor(&mut payload, &self.payloads[it]));
             (self.payloads[missing], self.is_present[missing]) = (payload, true);
         }
-        Some(self.payloads[..all - step].as_flattened())
+        self.intact(0..(all - step) * PAYLOAD)
+    }
+
+    /// These bytes of the payload, if their sectors were found or [repaired](Found::repaired).
+    pub(super) fn intact(&self, bytes: Range<usize>) -> Option<&[u8]> {
+        let sectors = (self.is_present).get(bytes.start / PAYLOAD..bytes.end.div_ceil(PAYLOAD))?;
+        (sectors.iter().all(|it| *it)).then(|| &self.payloads.as_flattened()[bytes])
     }
 }
 

@@ -24,6 +24,8 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             self.keep_settling().boxed(),
             self.keep_settling_large_logs().boxed(),
             self.keep_writing_segments().boxed(),
+            self.keep_storing_position().boxed(),
+            self.keep_checking_file().boxed(),
         ]);
         duties.collect().await
     }
@@ -103,10 +105,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             let results = join_all(some.iter().map(|log| self.journal.settle(*log))).await;
             is_settled &= results.iter().all(Result::is_ok);
         }
-        if is_settled {
-            self.space().settle(head, logs.len());
-        }
-        is_settled
+        is_settled && self.note_settled(head, logs.len()).await
     }
 }
 

@@ -132,6 +132,10 @@ impl Space {
         self.head
     }
 
+    pub fn settled(&self) -> u64 {
+        self.settled
+    }
+
     /// At least so many logs use the journal.
     pub fn note_logs(&mut self, logs: usize) {
         self.parts_wanted = self.parts_wanted.max(self.size.parts_for(logs));
@@ -166,8 +170,7 @@ impl Space {
     }
 
     /// The place of a group that [fits](Space::fits), or of an empty one with [news](Space::has_news).
-    pub fn place(&self, entry_bytes: usize) -> Place {
-        let len = group_len(entry_bytes);
+    pub fn place(&self, entry_bytes: usize, len: u64) -> Place {
         let end = self.head + len;
         let ends_lap = self.lap(end) > self.lap(self.head);
         let grows = ends_lap
@@ -256,7 +259,7 @@ mod tests {
                     1 => space.settle(round, logs),
                     2 => space.note_logs(logs),
                     _ if space.fits(len) || space.has_news() => {
-                        let place = space.place(bytes);
+                        let place = space.place(bytes, len);
                         prop_assert_eq!(place.at, next_at);
                         next_at = place.header.next_at;
                         prop_assert!(space.count() <= 4);

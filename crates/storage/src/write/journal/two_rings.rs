@@ -121,6 +121,13 @@ impl Content {
         }
     }
 
+    /// The entries of all groups that were found.
+    pub(super) fn intact_entries(&self) -> Entries {
+        let groups = self.groups.values().map(|(_, entries)| entries.clone());
+        let entries = |mut rest| std::iter::from_fn(move || Entry::decode(&mut rest));
+        groups.flat_map(entries).collect()
+    }
+
     /// The entries that logs may need. `None` if some are missing.
     pub(super) fn entries(&self, has_marker: bool) -> Option<Entries> {
         let Some((_, (newest, _))) = self.groups.last_key_value() else {

@@ -1,7 +1,7 @@
 //! Writes the groups of a journal. [`super::space`] has their places, and [`super::settling`] frees them.
 //!
 //! The file exists only while it is needed: from the first entry until the node stops, the disk is
-//! full, or a write fails. A start also creates it for a moment, to measure the device.
+//! full, or the logs [bypass](super::watch) it. A probe also creates it for a moment, to measure the device.
 
 use std::future::Future;
 use std::io;
@@ -14,11 +14,14 @@ use std::time::Duration;
 use env::{Clock, Disk, Either, OpenMode, race};
 use futures_util::future;
 use tokio::sync::Notify;
-use types::{Mono, Uuid, knob, mutant, sometimes};
+use types::{Mono, Uuid, knob, sometimes};
 
-use super::format::group_len;
+use super::format::{group_len, table_room};
+use super::lag::Lag;
 use super::rings::Rings;
-use super::space::{Size, Space};
+use super::space::{Place, Size, Space};
+use super::tables::Recent;
+use super::watch::{Bypass, Newest};
 use super::{Journal, Limits, Queued};
 use crate::dirs::logs::Logs;
 use crate::error::StorageError;
@@ -42,18 +45,33 @@ const SUCCESSOR_MS_MAX: i64 = 1;
 
 pub struct Writer<D: Disk, C> {
     pub(super) journal: Arc<Journal>,
-    disk: D,
+    pub(super) disk: D,
     pub(super) clock: C,
-    id: Uuid,
+    pub(super) id: Uuid,
     mode: OpenMode,
     size: Size,
     /// Only the futures of one task share them.
     space: Mutex<Space>,
     device: Mutex<Device>,
-    /// Both are notified after each group, for different tasks.
+    watched: Mutex<Watched>,
+    /// Held while the position is stored.
+    pub(super) position_turn: tokio::sync::Mutex<()>,
+    /// These four are notified after each group, for different tasks.
+    pub(super) has_new_position: Notify,
+    pub(super) has_new_group: Notify,
     pub(super) is_used: Notify,
     pub(super) is_active: Notify,
     pub(super) is_half_full: Notify,
+}
+
+/// What [`super::watch`] knows of the file.
+#[derive(Default)]
+pub(super) struct Watched {
+    /// It has a marker, and takes groups.
+    pub(super) is_marked: bool,
+    pub(super) newest: Newest,
+    pub(super) tables: Recent,
+    pub(super) lag: Lag,
 }
 
 impl<D: Disk> Logs<D> {
@@ -76,6 +94,10 @@ impl<D: Disk> Logs<D> {
             size,
             space: Mutex::new(Space::new(size)),
             device: Mutex::default(),
+            watched: Mutex::default(),
+            position_turn: tokio::sync::Mutex::default(),
+            has_new_position: Notify::new(),
+            has_new_group: Notify::new(),
             is_used: Notify::new(),
             is_active: Notify::new(),
             is_half_full: Notify::new(),
@@ -93,10 +115,14 @@ impl<D: Disk, C: Clock> Writer<D, C> {
 
     async fn write_until(&self, stop: impl Future<Output = ()>) {
         let (mut stop, mut rings, mut has_old_files) = (pin!(stop), None, true);
-        if self.limits().is_some() && self.journal.load(&self.disk).await.is_ok() {
-            // The first group meets the same error, and reports it.
-            let _ = self.measure_idle_device().await;
-            let _ = files::remove(&self.disk, &self.path()).await;
+        // Once logs are open, the device may never be idle again. After an error on the disk of the logs,
+        // the first group tries again.
+        if self.limits().is_some()
+            && self.journal.load(&self.disk).await.is_ok()
+            && let Err(error) = self.probe().await
+            && self.journal.home.apart().is_some()
+        {
+            self.note_failure(error);
         }
         loop {
             has_old_files = has_old_files && !self.journal.delete_old_files(&self.disk).await;
@@ -104,7 +130,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 future::Either::Left(self.journal.wake.notified())
             } else {
                 self.retire(&mut rings).await;
-                future::Either::Right(self.pause(RETRY_MS))
+                future::Either::Right(self.wait_for_recovery(rings.is_some()))
             };
             if let Either::First(()) = race(stop.as_mut(), next).await {
                 self.retire(&mut rings).await;
@@ -119,8 +145,8 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         let entries = {
             let mut state = self.journal.lock();
             let is_retired = rings.as_ref().is_some_and(|it| it.is_retired);
-            let is_loaded = self.journal.loaded.get().is_some_and(Result::is_ok);
-            if is_retired || state.is_disk_full || !is_loaded {
+            let is_loaded = self.journal.loaded.initialized();
+            if is_retired || state.is_disk_full || state.bypass.is_some() || !is_loaded {
                 return false;
             }
             state.limits = self.limits();
@@ -135,18 +161,14 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             return true;
         }
         let began = self.clock.mono();
-        let appended = self.append(rings, &entries).await;
-        self.journal.lock().is_failing = appended.is_err();
-        match appended {
+        match self.append(rings, &entries).await {
             Ok(false) => true,
             Ok(true) => {
                 self.answer(entries, self.clock.mono().since(began)).await;
                 true
             }
             Err(error) => {
-                tracing::warn!(target: "ottla_storage::journal::writer", event = "journal_paused",
-                    %error,
-                    "cannot write the journal: logs sync their own files for now, which is slower");
+                self.bypass(Bypass::Failing(error.to_string()));
                 false
             }
         }
@@ -180,27 +202,32 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         rings: &mut Option<Rings<D>>,
         entries: &[Queued],
     ) -> Result<bool, StorageError> {
-        let is_written = async {
-            let written = pin!(self.write_in_turn(rings, entries));
-            if self.journal.home.apart().is_none() {
-                return written.await;
-            }
-            match race(written, self.pause(HUNG_MS)).await {
-                Either::First(written) => written,
-                // The write can still land, but only in a file that takes no more groups.
-                Either::Second(()) => Err(io::Error::other("its disk does not respond")),
-            }
-        };
-        if !is_written.await.map_err(StorageError::io(&self.path()))? {
+        let written = self.unless_hung(self.write_in_turn(rings, entries)).await;
+        if !written.map_err(StorageError::io(&self.path()))? {
             return Ok(false);
         }
         let rings = rings.as_mut().expect("it has a group");
-        if !rings.has_marker && !mutant!("JRN-marker") {
-            let marked = self.journal.home.mark(&self.disk, self.id).await;
-            marked.map_err(StorageError::io(self.journal.dir()))?;
+        if !rings.has_marker {
+            self.mark().await?;
             rings.has_marker = true;
         }
         Ok(true)
+    }
+
+    /// Gives up `work` if a disk of the journal's own hangs. Its writes can still land, but only in a file
+    /// that takes no more groups.
+    pub(super) async fn unless_hung<T>(
+        &self,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let work = pin!(work);
+        if self.journal.home.apart().is_none() {
+            return work.await;
+        }
+        match race(work, self.pause(HUNG_MS)).await {
+            Either::First(done) => done,
+            Either::Second(()) => Err(io::Error::other("its disk does not respond")),
+        }
     }
 
     async fn write_in_turn(
@@ -217,28 +244,33 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 rings
             }
         };
-        let len = group_len(entry_bytes(entries));
+        let (bytes, bytes_max) = (entry_bytes(entries), self.size.group_bytes_max() as usize);
+        let len = group_len(bytes + self.watched().tables.extra_bytes(bytes, bytes_max));
         if !self.space().fits(len) && self.space().has_news() {
             sometimes!(Rare: "a full journal records that logs have settled");
-            self.write(rings, &[]).await?;
+            self.write(rings, &[], group_len(0)).await?;
         }
         let fits = self.space().fits(len);
         if fits {
-            self.write(rings, entries).await?;
+            self.write(rings, entries, len).await?;
         }
         Ok(fits)
     }
 
-    async fn write(&self, rings: &mut Rings<D>, entries: &[Queued]) -> io::Result<()> {
-        let place = self.space().place(entry_bytes(entries));
+    async fn write(&self, rings: &mut Rings<D>, entries: &[Queued], len: u64) -> io::Result<()> {
+        let entry_bytes = entry_bytes(entries);
+        let place = self.space().place(entry_bytes, len);
+        let tables = (self.watched().tables).fitting(table_room(len, entry_bytes));
         sometimes!(Uncommon: "the journal gets another part" if place.grows);
-        let pieces = Vec::from_iter(entries.iter().flat_map(|entry| {
+        let mut pieces = Vec::from_iter(entries.iter().flat_map(|entry| {
             iter::once(&entry.header[..]).chain(entry.batches.iter().map(|it| &it[..]))
         }));
+        pieces.extend(tables.iter().map(|it| &it[..]));
         let began = self.clock.mono();
         let bytes = rings.write(&place, &pieces).await?;
-        self.measure(bytes, began);
+        let took = self.measure(bytes, began);
         self.space().advance(&place);
+        self.note_group(&place, entries, took);
         self.is_used.notify_one();
         self.is_active.notify_one();
         if self.space().is_half_used() {
@@ -247,23 +279,48 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         Ok(())
     }
 
-    /// Once logs are open, the device may never be idle again.
-    async fn measure_idle_device(&self) -> io::Result<()> {
-        let rings = self.create().await?;
-        for _ in 0..PROBES {
-            let began = self.clock.mono();
-            let bytes = rings.probe().await?;
-            self.measure(bytes, began);
+    /// The group at `place` has become durable.
+    fn note_group(&self, place: &Place, entries: &[Queued], took: Duration) {
+        let (position, at) = (place.position, place.at);
+        let is_slow = {
+            let mut watched = self.watched();
+            let headers = entries.iter().map(|it| &it.header[..]);
+            watched.tables.push(position, place.len, headers);
+            watched.newest = Newest { position, at };
+            self.journal.home.apart().is_some() && watched.lag.note_group(took, self.clock.mono())
+        };
+        self.has_new_position.notify_one();
+        self.has_new_group.notify_one();
+        if is_slow {
+            sometimes!(Rare: "the logs bypass a slow journal");
+            self.bypass(Bypass::Slow);
         }
-        Ok(())
+    }
+
+    /// Measures the device while the journal has no file. Returns the median time of a write.
+    pub(super) async fn probe(&self) -> io::Result<Duration> {
+        let rings = self.create().await?;
+        let measured = async move {
+            let mut times = [Duration::ZERO; PROBES];
+            for time in &mut times {
+                let began = self.clock.mono();
+                *time = self.measure(rings.probe().await?, began);
+            }
+            times.sort_unstable();
+            Ok(times[PROBES / 2])
+        };
+        let measured = measured.await;
+        let _ = files::remove(&self.disk, &self.path()).await;
+        measured
     }
 
     async fn create(&self) -> io::Result<Rings<D>> {
+        self.journal.check_mounted(&self.disk).await?;
         Rings::create(&self.disk, &self.path(), self.id, self.size, self.mode).await
     }
 
-    /// The device has just written so many bytes.
-    fn measure(&self, bytes: u64, began: Mono) {
+    /// The device has just written so many bytes. Returns the time that it took.
+    fn measure(&self, bytes: u64, began: Mono) -> Duration {
         let (gauge, now) = (&self.journal.gauge, self.clock.mono());
         let mut device = self.device.lock().unwrap_or_else(PoisonError::into_inner);
         let (journal_bytes, segment_bytes) = gauge.note_written(bytes, device.is_saturated());
@@ -273,6 +330,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         };
         device.note_group(bytes, now.since(began), all_bytes, now);
         gauge.show(&device);
+        now.since(began)
     }
 
     /// Takes no more entries, and deletes the file if no log needs it.
@@ -280,8 +338,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         self.journal.refuse_entries();
         let Some(open) = rings else { return };
         open.is_retired = true;
-        let (home, path) = (&self.journal.home, self.path());
-        if self.settle_all().await && home.delete(&self.disk, self.id, &path).await.is_ok() {
+        self.watched().is_marked = false;
+        let (journal, paths) = (&self.journal, [self.path()]);
+        if self.settle_all().await && journal.delete(&self.disk, self.id, &paths).await.is_ok() {
             *rings = None;
         }
     }
@@ -290,9 +349,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         self.space.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn watched(&self) -> MutexGuard<'_, Watched> {
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// `None` if the journal is off.
     fn limits(&self) -> Option<Limits> {
-        (self.size.ring_bytes() > 0).then(|| Limits {
+        (self.size.ring_bytes() > 0 && self.journal.home.fault().is_none()).then(|| Limits {
             group_bytes: self.size.group_bytes_max() as usize,
             log_bytes: (self.size.bytes() / 32)
                 .min(knob!("bytes of a log in the journal": LOG_BYTES_MAX, 200..=4_096))
@@ -305,7 +368,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         self.clock.sleep_until(self.clock.mono().after_ms(ms)).await;
     }
 
-    fn path(&self) -> PathBuf {
+    pub(super) fn path(&self) -> PathBuf {
         self.journal.home.path(self.id)
     }
 }

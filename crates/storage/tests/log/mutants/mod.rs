@@ -93,7 +93,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     (
         "JRN-tail",
-        journal_damage::no_log_opens_if_an_older_group_is_damaged,
+        journal_damage::a_destroyed_group_costs_only_its_records,
     ),
     (
         "JRN-parts/b",
