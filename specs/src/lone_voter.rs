@@ -162,6 +162,8 @@ impl LoneVoter {
             log_end: NextOffset(log.len() as i64),
             durable_end: NextOffset(durable as i64),
             voters: Vec::new(),
+            committed: NextOffset(0),
+            may_be_old: true,
         };
         QuorumReplica::new(config, recovered)
     }

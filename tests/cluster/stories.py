@@ -146,7 +146,7 @@ def recover(cluster, ledger, _):
     for node in lost:
         node.destroy()
     survivor.kill()
-    ottla("cluster", "quorum", "recover", "--config", survivor.file, "--yes")
+    ottla("cluster", "quorum", "recover", "--config", survivor.file, "--lost", "1,2", "--yes")
     survivor.start()
     for node in lost:
         node.format()
@@ -203,7 +203,7 @@ def strangers(cluster, ledger, _):
 
 
 def emptied(cluster, ledger, _):
-    """The first node of a grown cluster starts with an empty disk and without --join. The others make it stop."""
+    """The first node of a grown cluster starts with an empty disk and without --join. It refuses to found a cluster."""
     first, *others = [cluster.add() for _ in range(3)]
     first.start()
     for node in others:

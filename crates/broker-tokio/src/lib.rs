@@ -7,11 +7,11 @@
 mod monitor;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker::program::Process;
-use broker::{BrokerConfig, QuorumError, QuorumRecovery, StartError};
+use broker::{BrokerConfig, QuorumError, QuorumRecovery, RecoveryRequest, StartError};
 use env_tokio::TokioEnv;
 use futures_util::future::LocalBoxFuture;
 use types::{BrokerId, ClusterId};
@@ -47,20 +47,19 @@ pub fn recover_quorum<'a>(
     env: &'a TokioEnv,
     log_dir: &'a Path,
     node_id: BrokerId,
-    execute: bool,
+    request: RecoveryRequest,
 ) -> LocalBoxFuture<'a, Result<QuorumRecovery, QuorumError>> {
-    Box::pin(broker::recover_quorum(env, log_dir, node_id, execute))
+    Box::pin(broker::recover_quorum(env, log_dir, node_id, request))
 }
 
-/// Runs [`broker::recover_quorum_with`].
+/// Runs [`broker::repair_metadata`].
 #[inline(never)]
-pub fn recover_quorum_with<'a>(
+pub fn repair_metadata<'a>(
     env: &'a TokioEnv,
     log_dir: &'a Path,
-    node_id: BrokerId,
-    newer: metadata::Image,
-) -> LocalBoxFuture<'a, Result<QuorumRecovery, QuorumError>> {
-    Box::pin(broker::recover_quorum_with(env, log_dir, node_id, newer))
+    data_dirs: &'a [PathBuf],
+) -> LocalBoxFuture<'a, Result<Vec<String>, QuorumError>> {
+    Box::pin(broker::repair_metadata(env, log_dir, data_dirs))
 }
 
 /// Runs [`broker::found_quorum`].

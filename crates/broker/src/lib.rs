@@ -47,5 +47,7 @@ pub use metadata::features::SUPPORTED as FEATURES;
 pub use monitor::findings;
 pub use node::observer::StepObserver;
 pub use node::{Node, StartError};
-pub use quorum::{QuorumError, QuorumRecovery, found_quorum, recover_quorum, recover_quorum_with};
+#[doc(hidden)]
+pub use quorum::{METADATA_REPAIR, RecoveryRequest, repair_metadata, verify_metadata};
+pub use quorum::{QuorumError, QuorumRecovery, found_quorum, recover_quorum};
 pub use shard::flight;

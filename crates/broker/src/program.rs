@@ -13,6 +13,9 @@ pub struct Process {
     /// Operators can edit the settings between two starts. Such a controller reports its values of
     /// [`metadata::configs::AGREED_KEYS`], and applies those on which all voters agree.
     pub has_file: bool,
+    /// A file outside the log directories. A node whose settings name no other node notes there that its
+    /// cluster has some. It then founds no new cluster on an empty disk.
+    pub peers_mark: Option<std::path::PathBuf>,
     pub log_levels: Option<Arc<dyn LogLevels>>,
     /// Without it, topics with `ottla.schema.validation` accept no records on this node.
     pub schemas: Option<Arc<dyn SchemaValidator>>,

@@ -25,6 +25,7 @@ pub mod explain;
 pub mod group;
 pub mod link;
 pub mod log;
+mod log_metadata;
 pub mod objects;
 pub mod produce;
 pub mod profile;

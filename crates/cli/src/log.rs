@@ -20,6 +20,8 @@ use storage::tools::verify::{Severity, Verified, verify_journals};
 use storage::tools::{Action, DumpOptions, RepairOptions, Row as DumpRow, dump, repair, verify};
 use storage::{LogConfig, journal};
 
+use crate::log_metadata;
+
 /// A data directory of a node has this file.
 const META: &str = "meta.properties";
 
@@ -486,9 +488,10 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
     let mut rows = Vec::new();
     let dirs = logs(env, &args.dirs).await?;
     for dir in &dirs {
-        let verified = verify(env.disk(), dir)
+        let mut verified = verify(env.disk(), dir)
             .await
             .with_context(|| dir.display().to_string())?;
+        log_metadata::verify(env, dir, &mut verified).await?;
         rows.push(VerifiedLog {
             dir: dir.display().to_string(),
             segments: verified.segments,
@@ -601,7 +604,8 @@ async fn repair_all(
     }
     for dir in &dirs {
         let repaired = repair(env.disk(), dir, config(), now, options(true)).await;
-        let repaired = repaired.with_context(|| dir.display().to_string())?;
+        let mut repaired = repaired.with_context(|| dir.display().to_string())?;
+        log_metadata::verify(env, dir, &mut repaired.before).await?;
         plan.push_str(&format!("  {}\n", dir.display()));
         for finding in &repaired.before.findings {
             plan.push_str(&format!("    {finding}\n"));
@@ -618,6 +622,14 @@ async fn repair_all(
             dry_run: args.consent.dry_run,
             findings: findings(&repaired.before),
         });
+    }
+    let with_metadata = log_metadata::covered(&args.dirs, &dirs);
+    for data_dir in &with_metadata {
+        plan.push_str(&format!(
+            "  {}\n    -> {}\n",
+            data_dir.display(),
+            broker::METADATA_REPAIR
+        ));
     }
     if !args.consent.to(&plan, deadline).await? {
         output::list_as(output, &rows, &plan)?;
@@ -643,6 +655,19 @@ async fn repair_all(
             row.torn_bytes = Some(recovered.torn_bytes);
             let range = |range: &storage::FaultyRange| format!("{}-{}", range.from, range.to.0 - 1);
             row.damaged = Some(recovered.faulty.iter().map(range).collect());
+        }
+    }
+    for data_dir in &with_metadata {
+        if log_metadata::repair(env, data_dir, &dirs).await? {
+            let is_replaced =
+                |dir: &Path| log_metadata::is_metadata(dir) && dir.starts_with(data_dir);
+            for (_, row) in dirs
+                .iter()
+                .zip(&mut rows)
+                .filter(|(dir, _)| is_replaced(dir))
+            {
+                row.damaged = Some(Vec::new());
+            }
         }
     }
     output::list(output, &rows)?;

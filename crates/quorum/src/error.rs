@@ -37,14 +37,32 @@ pub enum QuorumError {
     )]
     OtherQuorum { address: String },
     #[error(
-        "this node has founded a new cluster, but it is a voter of another one and has lost its disk: move its directory aside, which has anything that clients have written since, and start it with --join, or recover the quorum if it was the only voter; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
+        "this node has founded a new cluster, but it is a voter of another one and has lost its disk or has an old one: move its directory aside, which has anything that clients have written since, and start it with --join, or recover the quorum if it was the only voter; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
     )]
     LostDisk,
     #[error(
         "the quorum at {address} knows neither this broker nor any of its voters, so it was probably founded again on empty disks: stop it, and recover the quorum from the metadata of a broker (`ottla cluster quorum recover`); if this broker was removed, or a recovery has forgotten it, move its directories aside"
     )]
     FoundedAgain { address: String },
-    #[error("the quorum was recovered while this node ran: start it again")]
+    #[error(
+        "this node was part of a cluster, and has lost its disk, or has one from before the other nodes joined: mount the right disk, or {next}; if it is to be a cluster of its own, delete the file {mark}"
+    )]
+    HadPeers { next: String, mark: String },
+    #[error(
+        "the cluster has lost committed metadata that this node still has, because voters went on with old disks or the quorum was recovered without this node: to go back to these metadata, stop all nodes and run `ottla cluster quorum recover`; to give them up, run `ottla log repair {dir}`"
+    )]
+    Ahead { dir: String },
+    #[error(
+        "other nodes have a copy of these metadata: if this node is their only voter, run `ottla cluster quorum recover`; else start it, and it copies them"
+    )]
+    BetterCopy,
+    #[error(
+        "nodes {0} may have newer metadata, without which deleted users and ACLs can return: name a copy of each one's data directory with --survivor, or its id with --lost"
+    )]
+    Uncompared(String),
+    #[error(
+        "the quorum was recovered, or went on without some voters, while this node ran: start it again"
+    )]
     Recovered,
     #[error(
         "the cluster uses level {level} of {feature}, which this version does not support: run a newer one"

@@ -16,10 +16,13 @@ use storage::error::StorageError;
 use storage::files;
 use types::Uuid;
 
+use super::open::read_small;
 use super::voters;
 use crate::Status;
 
 const LOGGER: &str = "ottla_broker::quorum::identity";
+
+const NAME: &str = "quorum-replica";
 
 #[derive(Clone)]
 pub struct Identity {
@@ -30,12 +33,14 @@ pub struct Identity {
     pub is_stored: bool,
     /// Whether this node may have seen a founding committed. Then it founds no cluster.
     pub(crate) was_member: bool,
+    /// Whether the file is damaged. `key` is then a new one, which is not stored yet.
+    pub(crate) is_damaged: bool,
     path: PathBuf,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Form {
+pub(crate) struct Form {
     directory_id: String,
     voters: Vec<Address>,
     /// The replica lost its log before it had seen a founding committed.
@@ -51,28 +56,27 @@ impl Identity {
         key: ReplicaKey,
         fresh: Uuid,
     ) -> Result<Identity, StorageError> {
-        let path = log_dir.join("quorum-replica");
-        let bytes = files::read_whole(disk, &path)
-            .await
-            .map_err(StorageError::io(&path))?;
         let mut identity = Identity {
             key,
             voters: Vec::new(),
-            is_stored: bytes.is_some(),
-            was_member: bytes.is_some(),
-            path,
+            is_stored: true,
+            was_member: true,
+            is_damaged: false,
+            path: log_dir.join(NAME),
         };
-        let Some(bytes) = bytes else {
-            return Ok(identity);
-        };
-        let form = serde_json::from_slice::<Form>(&bytes).ok();
-        match form.and_then(|form| Some((form.directory_id.parse().ok()?, form))) {
-            Some((directory_id, form)) => {
+        match read(disk, log_dir).await {
+            Ok(None) => (identity.is_stored, identity.was_member) = (false, false),
+            Ok(Some((directory_id, form))) => {
                 identity.key.directory_id = directory_id;
                 identity.voters = form.voters;
                 identity.was_member = !form.may_found;
             }
-            None => identity.renew(disk, fresh).await?,
+            Err(error @ StorageError::Damaged { .. }) => {
+                tracing::error!(target: LOGGER, event = "metadata_damaged", %error,
+                    "this node does not know which voter it is");
+                (identity.key.directory_id, identity.is_damaged) = (fresh, true);
+            }
+            Err(error) => return Err(error),
         }
         Ok(identity)
     }
@@ -86,8 +90,8 @@ impl Identity {
         self.store(disk).await
     }
 
-    async fn store(&mut self, disk: &impl Disk) -> Result<(), StorageError> {
-        self.is_stored = true;
+    pub(crate) async fn store(&mut self, disk: &impl Disk) -> Result<(), StorageError> {
+        (self.is_stored, self.is_damaged) = (true, false);
         let form = Form {
             directory_id: self.key.directory_id.to_string(),
             voters: self.voters.clone(),
@@ -130,4 +134,19 @@ impl Identity {
             }
         }
     }
+}
+
+/// The directory id in the file, and the rest of it. `None` if there is no file.
+pub(crate) async fn read(
+    disk: &impl Disk,
+    log_dir: &Path,
+) -> Result<Option<(Uuid, Form)>, StorageError> {
+    let path = log_dir.join(NAME);
+    let Some(bytes) = read_small(disk, &path).await? else {
+        return Ok(None);
+    };
+    let form = serde_json::from_slice::<Form>(&bytes).ok();
+    let read = form.and_then(|form| Some((form.directory_id.parse().ok()?, form)));
+    let reason = "is damaged".into();
+    read.map(Some).ok_or(StorageError::Damaged { path, reason })
 }

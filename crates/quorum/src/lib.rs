@@ -6,8 +6,10 @@
 //! ```
 //!
 //! * `node`: what the task needs of the node that runs it
-//! * `open`, `identity`, `missed`: what the node finds on its disk
-//! * `log`, `store`: the Raft replica and its files
+//! * `open`, `identity`, `owner`: what the node finds on its disk
+//! * `missed`, `ahead`, `marks`: when it stops, because its metadata are not those of its cluster
+//! * `repair`, `salvage`, `recover`: what an operator can do on a stopped node
+//! * `log`, `store`, `state_file`, `committed`: the Raft replica and its files
 //! * `network`, `serve`, `transfer`, `wire`: requests to and from other replicas
 //! * `replay`: applies committed records to the image and publishes it to the node
 //! * `snapshot`: writes snapshots, so that old segments can be deleted
@@ -25,10 +27,18 @@ mod handle;
 mod node;
 
 mod identity;
-pub mod missed;
 mod open;
-mod recover;
+pub mod owner;
 
+mod ahead;
+mod marks;
+pub mod missed;
+
+mod recover;
+mod repair;
+mod salvage;
+
+mod committed;
 mod log;
 mod state_file;
 mod store;
@@ -72,6 +82,7 @@ use types::{
 };
 
 use self::checkpoint::Snapshot;
+use self::committed::CommittedFile;
 use self::handle::{Mailbox, Message, Question, Reply};
 use self::log::MetadataLog;
 use self::network::{Call, Failure, Network};
@@ -86,9 +97,11 @@ pub use self::error::QuorumError;
 pub use self::handle::{Leader, QuorumHandle, Status};
 pub use self::history::History;
 pub use self::identity::Identity;
+pub use self::marks::check_marks;
 pub use self::node::{Publish, QuorumObserver, QuorumSettings};
-pub use self::open::{Found, Repairs, has_partitions};
-pub use self::recover::{QuorumRecovery, found_quorum, recover_quorum, recover_quorum_with};
+pub use self::open::{Found, Repairs, has_metadata_log, has_partitions};
+pub use self::recover::{QuorumRecovery, RecoveryRequest, found_quorum, recover_quorum};
+pub use self::repair::{METADATA_REPAIR, repair_metadata, verify_metadata};
 pub use self::sample::{QuorumCounts, QuorumSample};
 pub use self::transfer::{PIECE_BYTES_MAX, read_piece};
 
@@ -132,6 +145,8 @@ enum Job<E: Env> {
     Opened(Result<Box<Opened<E>>, StorageError>),
     /// `quorum-state` was written.
     Stored(ElectionState, Result<(), StorageError>),
+    /// `quorum-committed` was written, unless this is `None`.
+    CommittedStored(Option<NextOffset>),
     /// Committed records for the image.
     Committed {
         generation: u64,
@@ -170,6 +185,8 @@ struct Quorum<E: Env> {
     observer: Option<Arc<dyn QuorumObserver>>,
     /// When this process started, if it had no metadata log then.
     started_empty: Option<Mono>,
+    /// Whether this process has known another voter.
+    has_had_other_voters: bool,
     next_reminder: Mono,
     empty: Image,
     logs: Logs<E::Disk>,
@@ -184,6 +201,10 @@ struct Quorum<E: Env> {
     /// The content of the file. While `is_storing`, it is being written.
     stored: ElectionState,
     is_storing: bool,
+    committed: CommittedFile,
+    /// False once a replica of this process has compared its log with the others.
+    may_be_old: bool,
+    is_ahead_of_recovery: bool,
     network: Network<E>,
     is_downloading: bool,
     replay: Replay<E>,
@@ -214,12 +235,16 @@ impl<E: Env> QuorumTask<E> {
             features: config.features,
             observer: config.observer.clone(),
             started_empty: found.is_empty().then(|| env.clock().mono()),
+            has_had_other_voters: false,
             next_reminder: Mono(0),
             settings: parts.empty.broker_config().clone(),
             empty: parts.empty,
             secrets: config.secrets.clone(),
             has_file: config.has_file,
             state_file: StateFile::new(env.disk().clone(), parts.logs.path()),
+            committed: CommittedFile::new(parts.logs.path(), found.committed),
+            may_be_old: true,
+            is_ahead_of_recovery: false,
             logs: parts.logs,
             log: None,
             must_reopen: false,
@@ -257,6 +282,12 @@ impl<E: Env> QuorumTask<E> {
         loop {
             let now = self.quorum.now();
             replay::check_features(&self.quorum.replay.image, self.quorum.features)?;
+            if self.quorum.is_ahead() {
+                let Quorum { env, logs, .. } = &self.quorum;
+                return Err(ahead::mark(env.disk(), logs.path()).await);
+            }
+            let has_other_voters = self.quorum.voter_ids().nth(1).is_some();
+            self.quorum.has_had_other_voters |= has_other_voters;
             self.quorum.tick(now.mono);
             let reminder = self.quorum.remind_silent_voters(now.mono);
             if let Some(controller) = self.controller.core_mut() {
@@ -390,6 +421,7 @@ impl<E: Env> QuorumTask<E> {
                 quorum.drop_log();
             }
             Job::Stored(state, result) => quorum.stored(state, result)?,
+            Job::CommittedStored(end) => quorum.committed.finish(now.mono, end),
             Job::Committed { generation, .. } if generation != quorum.generation => {
                 quorum.replay.is_reading = false
             }
@@ -423,10 +455,14 @@ impl<E: Env> QuorumTask<E> {
             Job::Published(end) => quorum.replay.published(end),
             Job::Called(call, result) => quorum.called(call, result)?,
             Job::Piece(Ok((download, is_last))) => quorum.piece_arrived(download, is_last),
-            Job::Downloaded(Ok(found)) if quorum.replay.has_missed_recovery(&found.1) => {
-                return Err(QuorumError::Recovered);
+            Job::Downloaded(Ok(found)) => {
+                let (snapshot, image) = *found;
+                let may_forget = quorum.may_be_forgotten_by(snapshot.id);
+                if quorum.replay.must_restart_for(&image, may_forget) {
+                    return Err(QuorumError::Recovered);
+                }
+                quorum.install(snapshot, image);
             }
-            Job::Downloaded(Ok(found)) => quorum.install(found.0, found.1),
             Job::Piece(Err(reason)) | Job::Downloaded(Err(reason)) => {
                 quorum.download_failed(&reason)
             }
@@ -445,13 +481,21 @@ impl<E: Env> QuorumTask<E> {
         {
             self.finish(job)?;
         }
-        while let Some(job) = self.jobs.next().await {
-            self.finish(job)?;
-        }
+        self.finish_jobs().await?;
+        self.quorum.start_last_writes();
+        self.jobs.extend(self.quorum.jobs.drain(..));
+        self.finish_jobs().await?;
         match self.quorum.log {
             Some(log) => Ok(log.store.close().await?),
             None => Ok(()),
         }
+    }
+
+    async fn finish_jobs(&mut self) -> Result<(), QuorumError> {
+        while let Some(job) = self.jobs.next().await {
+            self.finish(job)?;
+        }
+        Ok(())
     }
 }
 
@@ -466,6 +510,7 @@ impl<E: Env> Quorum<E> {
 
     /// The disk was full. The log is opened again after a pause.
     fn drop_log(&mut self) {
+        self.may_be_old &= (self.log.as_ref()).is_none_or(|log| log.replica.is_comparing());
         (self.log, self.must_reopen) = (None, true);
         self.generation += 1;
     }
@@ -522,7 +567,12 @@ impl<E: Env> Quorum<E> {
         log.store.start(env, &self.logs, may_cut, jobs);
         let is_cut_done = log.store.driver.is_some() || types::mutant!("OWN-854");
         let may_store = !self.is_storing && is_cut_done;
-        let deadline = log.deadline().into_iter().chain(next_snapshot).min();
+        let next_note = match replica.voters().latest().is_only(self.me) {
+            true => None,
+            false => self.committed.start(env, env.clock().mono(), replica, jobs),
+        };
+        let deadline = [log.deadline(), next_snapshot, next_note];
+        let deadline = deadline.into_iter().flatten().min();
         if let Some(state) = log.to_store.take_if(|_| may_store) {
             self.store(
                 state,
@@ -534,6 +584,30 @@ impl<E: Env> Quorum<E> {
             );
         }
         Ok(deadline)
+    }
+
+    /// The node stops, and no other write is running.
+    fn start_last_writes(&mut self) {
+        // Nobody carries out what the replica has asked for since it resigned.
+        self.jobs.clear();
+        let Some(log) = &mut self.log else { return };
+        let voters = log.replica.voters();
+        if !voters.latest().is_only(self.me) {
+            self.committed.write(&self.env, &mut self.jobs);
+        } else if let Some(files) = log.store.log()
+            && self.snapshots.is_behind()
+            && self.replay.image.position().0 <= log.replica.high_watermark()
+        {
+            // No other voter has a copy. With a snapshot, one bad block in the log costs nothing.
+            self.snapshots.make_due();
+            (self.snapshots).write_if_due(
+                &self.env,
+                files,
+                &self.replay.image,
+                voters,
+                &mut self.jobs,
+            );
+        }
     }
 
     /// Writes `state` to `quorum-state`.

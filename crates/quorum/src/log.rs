@@ -64,6 +64,8 @@ impl<E: Env> Quorum<E> {
             log_end: opened.log.log_end_offset(),
             durable_end: opened.log.log_end_offset(),
             voters: opened.voters,
+            committed: self.committed.end,
+            may_be_old: self.may_be_old,
         };
         let config = QuorumConfig {
             me: self.me,
@@ -265,9 +267,27 @@ impl<E: Env> Quorum<E> {
             let timer = log.timers.extract_if(.., |_, at| *at <= now).next();
             let timer = timer.map(|(timer, _)| Input::TimerFired(timer));
             match timer.or_else(|| log.served.next_expired(now)) {
+                Some(Input::TimerFired(Timer::Comparison)) => self.end_wait(),
                 Some(input) => self.step(input),
                 None => break,
             }
+        }
+    }
+
+    /// The replica has waited for the logs of the other voters. It skips epochs if it gives up on one.
+    fn end_wait(&mut self) {
+        let Some(log) = &self.log else { return };
+        let epoch = log.replica.epoch();
+        let silent = Vec::from_iter(log.replica.uncompared_voters().map(|id| id.0));
+        self.step(Input::TimerFired(Timer::Comparison));
+        if (self.log.as_ref()).is_some_and(|log| log.replica.epoch() > epoch) {
+            tracing::warn!(
+                target: LOGGER,
+                event = "voters_not_compared",
+                ?silent,
+                "the quorum elects a leader without some voters: if this node's disk is an old snapshot, \
+                 metadata that only they have are lost"
+            );
         }
     }
 }

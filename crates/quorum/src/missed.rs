@@ -6,18 +6,16 @@
 
 use std::path::Path;
 
-use env::{Disk, Env, OpenOptions};
+use env::{Disk, Env};
 use raft::Request;
 use types::{LeaderEpoch, Mono, NextOffset};
 
 use super::log::MetadataLog;
 use super::wire::Asked;
-use super::{Quorum, QuorumError};
-
-const LOGGER: &str = "ottla_broker::quorum::missed";
+use super::{Quorum, QuorumError, marks};
 
 /// An empty file in the log directory. It stops every later start, too.
-const MARK: &str = "founded-by-mistake";
+pub(crate) const MARK: &str = "founded-by-mistake";
 /// Clients of the old cluster can create topics at once. For so long, these do not keep the node running.
 const YOUNG_MS: i64 = 30_000;
 
@@ -83,8 +81,12 @@ impl<E: Env> Quorum<E> {
         let is_unused =
             replica.log_end() == self.replay.published && image.topics().next().is_none();
         match asked.request {
+            // The disk has gone back to a time before the others joined.
+            Request::Vote { voter, .. } | Request::BeginEpoch { voter, .. } if voter == self.me => {
+                has_our_id && !self.has_had_other_voters
+            }
             Request::Vote { voter, .. } | Request::BeginEpoch { voter, .. } => {
-                voter.id == self.me.id && voter != self.me && (has_our_id || is_young || is_unused)
+                voter.id == self.me.id && (has_our_id || is_young || is_unused)
             }
             Request::Fetch { from, .. } if from <= NextOffset(0) => false,
             // The caller has records that are not from this node. An answer would make it cut its log,
@@ -107,20 +109,7 @@ impl<E: Env> Quorum<E> {
 }
 
 /// Returns the error with which the node stops.
-pub async fn mark(disk: &impl Disk, log_dir: &Path) -> QuorumError {
-    let marking = async {
-        disk.open(&log_dir.join(MARK), OpenOptions::CREATE).await?;
-        disk.sync_dir(log_dir).await
-    };
-    if let Err(error) = marking.await {
-        tracing::warn!(target: LOGGER, event = "metadata_write_failed", %error, "cannot create the file {MARK}");
-    }
+pub(crate) async fn mark(disk: &impl Disk, log_dir: &Path) -> QuorumError {
+    marks::create(disk, &log_dir.join(MARK)).await;
     QuorumError::LostDisk
-}
-
-pub async fn check_mark(disk: &impl Disk, log_dir: &Path) -> Result<(), QuorumError> {
-    match disk.open(&log_dir.join(MARK), OpenOptions::READ).await {
-        Ok(_) => Err(QuorumError::LostDisk),
-        Err(_) => Ok(()),
-    }
 }

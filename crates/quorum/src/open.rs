@@ -1,11 +1,15 @@
 //! Opens the metadata log, its newest snapshot and the vote, and checks that they fit together.
 //!
 //! If they are damaged and other voters exist, the node sets them aside and copies the log again as a
-//! new replica (see `identity`). The only voter refuses to start.
+//! new replica (see `identity`). The only voter refuses to start until `repair` has run.
+//!
+//! A quorum of one or two elects nobody without this voter. So here a lost vote cannot lead to two
+//! leaders, and the voter keeps its log and its seat.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use env::{Clock, Disk, Env, OpenMode, Seen};
 use metadata::Image;
 use metadata::names::METADATA_TOPIC;
@@ -25,7 +29,7 @@ use super::replay::{READ_BYTES, READ_FAILURES_MAX, read};
 use super::snapshot::Snapshots;
 use super::state_file::StateFile;
 use super::store::run_cut;
-use super::{METADATA_PARTITION, voters};
+use super::{METADATA_PARTITION, committed, voters};
 use crate::QuorumSettings;
 
 const LOGGER: &str = "ottla_broker::quorum::open";
@@ -40,6 +44,10 @@ pub struct Found<E: Env> {
     pub repairs: Repairs,
     pub(crate) opened: Opened<E>,
     pub(crate) election: ElectionState,
+    /// Why the vote is unknown, although this replica has had one.
+    lost_vote: Option<StorageError>,
+    /// The content of `quorum-committed`.
+    pub(crate) committed: NextOffset,
     pub(crate) snapshots: Snapshots,
     /// The image of the newest snapshot.
     pub(crate) image: Image,
@@ -79,8 +87,8 @@ impl<E: Env> Found<E> {
             && (identity.is_stored || has_partitions(disk, logs.path()).await?)
         {
             if !has_others {
-                let reason = "is missing, although this node has run before: restore it from a copy, \
-                              or start with --join if the cluster has other voters";
+                let reason = "is missing, although this node has run before: start with --join if the \
+                              cluster has other voters; else restore it from a copy, or run `ottla log repair`";
                 return Err(StorageError::Damaged {
                     path,
                     reason: reason.into(),
@@ -89,21 +97,15 @@ impl<E: Env> Found<E> {
             sometimes!(Rare: "a node has lost its metadata log");
             renew(&mut identity, disk, logs.path(), fresh).await?;
         }
-        let found = Found::read(env, logs, empty, identity.clone())
-            .await
-            .and_then(|found| {
-                // A replica stores an epoch before it gets its first record.
-                if has_others && found.election == ElectionState::NONE && !found.is_empty() {
-                    sometimes!(Rare: "a voter has lost its vote");
-                    let reason = "quorum-state is missing, so the vote of this node is lost".into();
-                    return Err(StorageError::Damaged {
-                        path: path.clone(),
-                        reason,
-                    });
-                }
-                Ok(found)
-            });
-        let found = match found {
+        let found = Found::read(env, logs, empty, identity.clone()).await;
+        let found = found.and_then(|mut found| {
+            let needs_vote = has_others && !found.is_indispensable();
+            found
+                .lost_vote
+                .take_if(|_| needs_vote)
+                .map_or(Ok(found), Err)
+        });
+        let mut found = match found {
             Err(error @ StorageError::Damaged { .. }) if has_others => {
                 sometimes!(Uncommon: "a damaged metadata log is set aside");
                 renew(&mut identity, disk, logs.path(), fresh).await?;
@@ -116,8 +118,17 @@ impl<E: Env> Found<E> {
                     "the metadata log is damaged: it is set aside, and copied again from the other voters");
                 Found::read(env, logs, empty, identity).await?
             }
+            Err(StorageError::Damaged { path, reason }) => {
+                let reason = format!(
+                    "{reason}: restore the directory from a copy, or go on with what is intact: \
+                     `ottla log repair {}`",
+                    logs.path().display()
+                );
+                return Err(StorageError::Damaged { path, reason });
+            }
             found => found?,
         };
+        found.mend(env, logs.path()).await?;
         let (voters, me) = (found.opened.latest_voters(), found.identity.key);
         let is_orphan = !voters.is_empty() && voters.iter().all(|it| it.id == me.id && it != me);
         if is_orphan && !has_others {
@@ -137,9 +148,20 @@ impl<E: Env> Found<E> {
         empty: &Image,
         identity: Identity,
     ) -> Result<Found<E>, StorageError> {
-        let election = StateFile::new(env.disk().clone(), logs.path())
-            .load()
-            .await?;
+        let vote = StateFile::new(env.disk().clone(), logs.path()).load().await;
+        let (election, mut lost_vote) = match vote {
+            Ok(election) => (election.unwrap_or(ElectionState::NONE), None),
+            Err(error @ StorageError::Damaged { .. }) => (ElectionState::NONE, Some(error)),
+            Err(error) => return Err(error),
+        };
+        let committed = match committed::load(env.disk(), logs.path()).await {
+            Err(error @ StorageError::Damaged { .. }) => {
+                tracing::error!(target: LOGGER, event = "metadata_damaged", %error,
+                    "the node learns again from its leader what is committed");
+                None
+            }
+            loaded => loaded?,
+        };
         // A replica stores an epoch before it gets a record of it.
         let epoch_max = (election != ElectionState::NONE).then_some(election.leader_epoch);
         let (log, recovered) = open_files(env, logs, empty.cluster_id(), epoch_max).await?;
@@ -152,7 +174,7 @@ impl<E: Env> Found<E> {
         if is_own && snapshot.id.end > recovered.log_end {
             sometimes!(Rare: "the only voter's log ends before its snapshot");
             let reason = format!(
-                "the log ends at offset {}, before its snapshot: restore the directory from a copy",
+                "the log ends at offset {}, before its snapshot",
                 recovered.log_end
             );
             return Err(StorageError::Damaged {
@@ -160,8 +182,17 @@ impl<E: Env> Found<E> {
                 reason,
             });
         }
+        if election == ElectionState::NONE && recovered.log_end > NextOffset(0) {
+            sometimes!(Rare: "a voter has lost its vote");
+            lost_vote.get_or_insert(StorageError::Damaged {
+                path: log.dir().join(super::state_file::NAME),
+                reason: "is missing".into(),
+            });
+        }
         Ok(Found {
             identity,
+            lost_vote,
+            committed: committed.unwrap_or_default(),
             repairs: Repairs {
                 was_clean: recovered.clean,
                 torn_bytes: recovered.torn_bytes,
@@ -174,23 +205,55 @@ impl<E: Env> Found<E> {
         })
     }
 
+    /// Whether no leader can be elected without the voter on this node.
+    pub(crate) fn is_indispensable(&self) -> bool {
+        let (voters, me) = (self.voters(), self.identity.key);
+        let has_seat = |it| it == me || self.identity.is_damaged;
+        voters.iter().count() <= 2 && voters.on_node(me.id).is_some_and(has_seat)
+    }
+
+    /// Writes a damaged identity or vote again.
+    pub(crate) async fn mend(&mut self, env: &E, log_dir: &Path) -> Result<(), StorageError> {
+        if self.identity.is_damaged {
+            let seat = self.voters().on_node(self.identity.key.id);
+            if let Some(seat) = seat.filter(|_| self.is_indispensable()) {
+                self.identity.key = seat;
+            }
+            self.identity.store(env.disk()).await?;
+        }
+        if let Some(error) = self.lost_vote.take() {
+            // A log without voters is from a version that had only one.
+            let is_unwritten = self.voters().is_empty() && !self.is_empty();
+            self.election = ElectionState {
+                leader_epoch: self.last_epoch(),
+                leader_id: BrokerId::NONE,
+                voted: is_unwritten.then_some(self.identity.key),
+            };
+            let file = StateFile::new(env.disk().clone(), log_dir);
+            file.store(self.election).await?;
+            tracing::error!(target: LOGGER, event = "metadata_damaged", %error,
+                "the vote of this node is lost: it is written again from the metadata log");
+        }
+        Ok(())
+    }
+
+    fn last_epoch(&self) -> LeaderEpoch {
+        let latest = self.opened.epochs.latest();
+        latest.map_or(self.opened.snapshot.id.epoch, |it| it.epoch)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.opened.log.log_end_offset() == NextOffset(0)
     }
 
     /// The fetch that continues this log.
     pub fn first_fetch(&self) -> raft::Request {
-        let Opened {
-            log,
-            epochs,
-            snapshot,
-            ..
-        } = &self.opened;
+        let Opened { log, snapshot, .. } = &self.opened;
         raft::Request::Fetch {
             epoch: self.election.leader_epoch,
             replica: self.identity.key,
             from: log.log_end_offset(),
-            last_epoch: epochs.latest().map_or(snapshot.id.epoch, |it| it.epoch),
+            last_epoch: self.last_epoch(),
             high_watermark: snapshot.id.end,
         }
     }
@@ -259,7 +322,7 @@ impl<E: Env> Opened<E> {
             {
                 sometimes!(Uncommon: "damage hides the epoch of a metadata snapshot");
                 return Err(damaged(format!(
-                    "the records from offset {} to {} cannot be read: restore the directory from a copy",
+                    "the records from offset {} to {} cannot be read",
                     range.from, range.to
                 )));
             }
@@ -350,7 +413,38 @@ pub async fn has_partitions(disk: &impl Disk, log_dir: &Path) -> Result<bool, St
     Ok(found.iter().any(|dir| dir.topic != METADATA_TOPIC))
 }
 
-async fn is_missing(disk: &impl Disk, path: &Path) -> Result<bool, StorageError> {
+/// Whether the directory has the files of a metadata log.
+pub async fn has_metadata_log(disk: &impl Disk, log_dir: &Path) -> Result<bool, StorageError> {
+    Ok(!is_missing(disk, &directory(log_dir)).await?)
+}
+
+/// Reads a whole file, if it exists. One that the disk keeps refusing counts as damaged.
+pub(crate) async fn read_small(
+    disk: &impl Disk,
+    path: &Path,
+) -> Result<Option<Bytes>, StorageError> {
+    use std::io::ErrorKind::{NotADirectory, PermissionDenied};
+    let mut failures = 0;
+    loop {
+        let error = match storage::files::read_whole(disk, path).await {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => error,
+        };
+        let reason = format!("cannot be read ({error})");
+        let is_refused = matches!(error.kind(), PermissionDenied | NotADirectory);
+        let error = StorageError::io(path)(error);
+        if is_refused || error.is_starved() {
+            return Err(error);
+        }
+        failures += 1;
+        if failures == READ_FAILURES_MAX {
+            let path = path.into();
+            return Err(StorageError::Damaged { path, reason });
+        }
+    }
+}
+
+pub(crate) async fn is_missing(disk: &impl Disk, path: &Path) -> Result<bool, StorageError> {
     match disk.list(path).await {
         Ok(entries) => Ok(entries.is_empty()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
@@ -358,7 +452,7 @@ async fn is_missing(disk: &impl Disk, path: &Path) -> Result<bool, StorageError>
     }
 }
 
-async fn open_files<E: Env>(
+pub(crate) async fn open_files<E: Env>(
     env: &E,
     logs: &Logs<E::Disk>,
     cluster_id: ClusterId,

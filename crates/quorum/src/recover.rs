@@ -4,31 +4,53 @@
 //! used twice jumps ahead: the epoch of the quorum, offsets (and with them broker epochs), leader and
 //! partition epochs, and producer ids. The result is one new snapshot, so a crash leaves all or
 //! nothing. Other survivors replace their logs with it when they connect.
+//!
+//! Any node can have the newest metadata, also one that is only a broker. So the recovery compares all
+//! nodes that the operator does not declare lost.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use env::{Entropy, Env};
 use metadata::Image;
 use protocol::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
-use raft::VoterSet;
+use raft::{ElectionState, VoterSet};
 use rand_core::Rng;
 use storage::Logs;
 use storage::dir::LogDir;
 use storage::error::StorageError;
 use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, TimestampMs, Uuid};
 
-use super::open::{Found, directory};
+use super::open::{Found, directory, is_missing};
+use super::owner::{self, Owner};
 use super::replay::{READ_BYTES, apply, check_features, read};
-use super::{Identity, QuorumError, checkpoint, voters};
+use super::state_file::StateFile;
+use super::{Identity, QuorumError, ahead, checkpoint, marks, missed, voters};
 
 const EPOCHS_SKIPPED: i32 = 100_000;
 const IDS_SKIPPED: i64 = 1_000_000_000;
-const OPEN_FILES_MAX: usize = 64;
+pub(crate) const OPEN_FILES_MAX: usize = 64;
 
-/// What a survivor knows. Later changes of topics, settings, leaders and ISRs are lost.
+/// What an operator knows of the other nodes.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct RecoveryRequest {
+    /// The first log directories of the other survivors, or copies with their `meta.properties` and
+    /// their metadata log.
+    pub survivors: Vec<PathBuf>,
+    /// The nodes whose metadata are gone.
+    pub lost: Vec<BrokerId>,
+    /// Metadata from the bucket that are newer than those of all survivors.
+    pub newer: Option<Image>,
+    /// Without it, the metadata are only read.
+    pub execute: bool,
+}
+
+/// What the best survivor knows. Later changes of topics, settings, leaders and ISRs are lost.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumRecovery {
+    pub node: BrokerId,
     /// The epoch of its last record. The best survivor has the highest, and then the longest log.
     pub last_epoch: LeaderEpoch,
     pub log_end: NextOffset,
@@ -41,98 +63,236 @@ pub struct QuorumRecovery {
     pub cluster_id: ClusterId,
     /// Whether it knows of a tiered topic.
     pub has_bucket: bool,
+    /// The nodes that are neither among the survivors nor lost. With any, the recovery is refused.
+    pub uncompared: Vec<BrokerId>,
 }
 
-/// Reads the metadata of a stopped node. With `execute`, makes the node the only voter.
+impl QuorumRecovery {
+    /// # Errors
+    /// A node that may have newer metadata was not compared.
+    pub fn check_complete(&self) -> Result<(), QuorumError> {
+        let ids = Vec::from_iter(self.uncompared.iter().map(BrokerId::to_string));
+        match ids.is_empty() {
+            true => Ok(()),
+            false => Err(QuorumError::Uncompared(ids.join(","))),
+        }
+    }
+}
+
+/// The metadata of a stopped node, with its whole log applied.
+struct Survivor {
+    node: BrokerId,
+    image: Image,
+    voters: VoterSet,
+    /// The highest epoch that it has seen.
+    epoch: LeaderEpoch,
+    last_change: Option<TimestampMs>,
+    standing: Standing,
+}
+
+/// If the histories of two survivors differ, the higher standing wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Standing {
+    FoundedByMistake,
+    Member,
+    /// It has committed records that the others have lost.
+    Ahead,
+}
+
+/// Reads the metadata of a stopped node and of the other survivors. If the request says so, makes the
+/// node the only voter, with the newest of them. Its own may be damaged or gone.
 ///
 /// # Errors
-/// The node is running, has no metadata, or its metadata cannot be read or written.
+/// A node is running or was not compared, there are no metadata, or they cannot be read or written.
 pub async fn recover_quorum<E: Env>(
     env: &E,
     log_dir: &Path,
     node_id: BrokerId,
-    execute: bool,
-) -> Result<QuorumRecovery, QuorumError> {
-    recover(env, log_dir, node_id, execute, None).await
-}
-
-/// Makes a stopped node the only voter, with `newer` metadata of its cluster in the place of its own.
-///
-/// # Errors
-/// As for [`recover_quorum`].
-pub async fn recover_quorum_with<E: Env>(
-    env: &E,
-    log_dir: &Path,
-    node_id: BrokerId,
-    newer: Image,
-) -> Result<QuorumRecovery, QuorumError> {
-    recover(env, log_dir, node_id, true, Some(newer)).await
-}
-
-async fn recover<E: Env>(
-    env: &E,
-    log_dir: &Path,
-    node_id: BrokerId,
-    execute: bool,
-    newer: Option<Image>,
+    request: RecoveryRequest,
 ) -> Result<QuorumRecovery, QuorumError> {
     let disk = env.disk();
-    let no_metadata = || StorageError::ForeignDisk {
-        dir: log_dir.into(),
-        reason: "holds no metadata: use the log directory of another node".into(),
-    };
-    let cluster_id = LogDir::cluster_of(disk, log_dir)
-        .await?
-        .ok_or_else(no_metadata)?;
-    let mut bytes = [0; 16];
-    env.entropy().stream("recover", 0).fill_bytes(&mut bytes);
-    let fresh = Uuid::from_random(bytes);
-    let dir = LogDir::open(disk, log_dir.into(), node_id, Some(cluster_id), [fresh; 2]).await?;
-    let identity = Identity::load(
-        disk,
-        log_dir,
-        voters::key(node_id.0, dir.directory_id()),
-        fresh,
-    )
-    .await?;
-    let logs = Logs::new(disk.clone(), log_dir.into(), OPEN_FILES_MAX);
-    let mut found = Found::read(env, &logs, &Image::new(cluster_id), identity).await?;
-    let last_change = replay_all(&mut found).await?;
-    check_features(&found.image, metadata::features::WITH_BUCKET)?;
-    let (log_end, last_epoch) = found.image.position();
-    if log_end == NextOffset(0) {
-        return Err(no_metadata().into());
+    let owner = Owner::read(disk, log_dir).await?;
+    let mut cluster_id = owner.map(|it| it.cluster_id);
+    let mut all = Vec::new();
+    for dir in &request.survivors {
+        let survivor = Survivor::read(env, dir, None, cluster_id).await?;
+        let survivor = survivor.ok_or_else(|| no_metadata(dir))?;
+        cluster_id = Some(survivor.image.cluster_id());
+        all.push(survivor);
     }
-    let (me, before) = (found.identity.key, found.opened.latest_voters().clone());
-    if execute {
-        let best = newer.as_ref().unwrap_or(&found.image);
-        check_features(best, metadata::features::WITH_BUCKET)?;
-        let (log_end, last_epoch) = (
-            log_end.max(best.position().0),
-            last_epoch.max(best.position().1),
-        );
-        let mut image =
-            skip_ahead(best, fresh).map_err(|error| QuorumError::Failed(error.to_string()))?;
-        let epoch = last_epoch
-            .max(found.election.leader_epoch)
-            .0
-            .checked_add(EPOCHS_SKIPPED)
-            .ok_or_else(|| QuorumError::Failed("there are no epochs left".into()))?;
-        image.advance(NextOffset(log_end.0 + IDS_SKIPPED), LeaderEpoch(epoch));
-        let voters = VoterSet::with_endpoints([(me, before.endpoints(me).to_vec())]);
-        let last = last_change.unwrap_or(TimestampMs::NONE);
-        checkpoint::write(env, &directory(log_dir), image, voters, last).await?;
+    let mut is_damaged = false;
+    match Survivor::read(env, log_dir, Some(node_id), cluster_id).await {
+        Ok(own) => all.extend(own),
+        Err(QuorumError::Storage(StorageError::Damaged { .. })) if !all.is_empty() => {
+            is_damaged = true;
+        }
+        Err(error) => return Err(error),
     }
-    Ok(QuorumRecovery {
+    let best = all.iter().max_by_key(|it| {
+        let (end, epoch) = it.image.position();
+        (it.standing, epoch, end)
+    });
+    let best = best.ok_or_else(|| no_metadata(log_dir))?;
+    let mut uncompared = BTreeSet::from_iter(best.voters.iter().map(|it| it.id));
+    uncompared.extend(best.image.brokers().map(|it| it.id));
+    uncompared.retain(|id| {
+        *id != node_id && !request.lost.contains(id) && all.iter().all(|it| it.node != *id)
+    });
+    let (log_end, last_epoch) = best.image.position();
+    let recovery = QuorumRecovery {
+        node: best.node,
         last_epoch,
         log_end,
-        last_change,
-        voters: before.iter().map(|voter| voter.id).collect(),
-        brokers: found.image.brokers().map(|broker| broker.id).collect(),
-        topics: found.image.topics().count(),
-        cluster_id,
-        has_bucket: found.image.spaces().is_some(),
-    })
+        last_change: best.last_change,
+        voters: best.voters.iter().map(|voter| voter.id).collect(),
+        brokers: best.image.brokers().map(|broker| broker.id).collect(),
+        topics: best.image.topics().count(),
+        cluster_id: best.image.cluster_id(),
+        has_bucket: best.image.spaces().is_some(),
+        uncompared: uncompared.into_iter().collect(),
+    };
+    if !request.execute {
+        return Ok(recovery);
+    }
+    recovery.check_complete()?;
+    let image = request.newer.as_ref().unwrap_or(&best.image);
+    check_features(image, metadata::features::WITH_BUCKET)?;
+    let (end, epoch) = image.position();
+    let source = Source {
+        image,
+        end: (all.iter().map(|it| it.image.position().0)).fold(end, NextOffset::max),
+        epoch: all.iter().map(|it| it.epoch).fold(epoch, LeaderEpoch::max),
+        last_change: best.last_change,
+    };
+    let fresh = fresh_id(env);
+    let directory_id = match owner {
+        Some(owner) => owner.directory_id,
+        None => {
+            let formatted = LogDir::open(disk, log_dir.into(), node_id, cluster_id, [fresh; 2]);
+            formatted.await?.directory_id()
+        }
+    };
+    if is_damaged {
+        storage::log_dir::set_aside(disk, &directory(log_dir), Some(fresh)).await?;
+    }
+    let key = voters::key(node_id.0, directory_id);
+    let mut identity = Identity::load(disk, log_dir, key, fresh).await?;
+    if identity.is_stored || owner.is_none() {
+        identity.was_member = true;
+        // The lost voters cannot give this node a copy if its log is damaged.
+        identity.voters.clear();
+        identity.store(disk).await?;
+    }
+    let me = identity.key;
+    if is_missing(disk, &directory(log_dir)).await? {
+        let logs = Logs::new(disk.clone(), log_dir.into(), OPEN_FILES_MAX);
+        Found::read(env, &logs, &Image::new(recovery.cluster_id), identity).await?;
+    }
+    let voters = VoterSet::with_endpoints([(me, best.voters.endpoints(me).to_vec())]);
+    store_recovered(env, log_dir, source, voters).await?;
+    marks::remove(disk, &ahead::mark_path(log_dir)).await?;
+    marks::remove(disk, &log_dir.join(missed::MARK)).await?;
+    Ok(recovery)
+}
+
+impl Survivor {
+    /// `None` if the directory has no metadata. It must belong to `node_id` and `cluster_id`, if given.
+    async fn read<E: Env>(
+        env: &E,
+        log_dir: &Path,
+        node_id: Option<BrokerId>,
+        cluster_id: Option<ClusterId>,
+    ) -> Result<Option<Survivor>, QuorumError> {
+        let (disk, fresh) = (env.disk(), fresh_id(env));
+        owner::restore(disk, log_dir).await?;
+        let Some(owner) = Owner::read(disk, log_dir).await? else {
+            return Ok(None);
+        };
+        let node = node_id.unwrap_or(owner.node_id);
+        LogDir::open(disk, log_dir.into(), node, cluster_id, [fresh; 2]).await?;
+        // Opening would create an empty log, which a later start would take for the real one.
+        if is_missing(disk, &directory(log_dir)).await? {
+            return Ok(None);
+        }
+        let key = voters::key(node.0, owner.directory_id);
+        let identity = Identity::load(disk, log_dir, key, fresh).await?;
+        let logs = Logs::new(disk.clone(), log_dir.into(), OPEN_FILES_MAX);
+        let mut found = Found::read(env, &logs, &Image::new(owner.cluster_id), identity).await?;
+        let last_change = replay_all(&mut found).await?;
+        check_features(&found.image, metadata::features::WITH_BUCKET)?;
+        let standing = if marks::exists(disk, &ahead::mark_path(log_dir)).await {
+            Standing::Ahead
+        } else if marks::exists(disk, &log_dir.join(missed::MARK)).await {
+            Standing::FoundedByMistake
+        } else {
+            Standing::Member
+        };
+        let (end, last_epoch) = found.image.position();
+        Ok((end > NextOffset(0)).then(|| Survivor {
+            node,
+            voters: found.voters().clone(),
+            epoch: last_epoch.max(found.election.leader_epoch),
+            image: found.image,
+            last_change,
+            standing,
+        }))
+    }
+}
+
+fn no_metadata(dir: &Path) -> StorageError {
+    StorageError::ForeignDisk {
+        dir: dir.into(),
+        reason: "holds no metadata: use the log directory of another node".into(),
+    }
+}
+
+/// The metadata that a recovery goes on with.
+pub(crate) struct Source<'a> {
+    pub image: &'a Image,
+    /// The highest offset and epoch that a survivor has used.
+    pub end: NextOffset,
+    pub epoch: LeaderEpoch,
+    pub last_change: Option<TimestampMs>,
+}
+
+/// Writes the snapshot that skips ahead. The next start replaces the log with it.
+pub(crate) async fn store_recovered<E: Env>(
+    env: &E,
+    log_dir: &Path,
+    source: Source<'_>,
+    voters: VoterSet,
+) -> Result<(), QuorumError> {
+    let image = skip_ahead(source.image, fresh_id(env));
+    let mut image = image.map_err(|error| QuorumError::Failed(error.to_string()))?;
+    let epoch = (source.epoch.0.checked_add(EPOCHS_SKIPPED))
+        .ok_or_else(|| QuorumError::Failed("there are no epochs left".into()))?;
+    image.advance(NextOffset(source.end.0 + IDS_SKIPPED), LeaderEpoch(epoch));
+    let last = source.last_change.unwrap_or(TimestampMs::NONE);
+    Ok(store_first_snapshot(env, log_dir, image, voters, last).await?)
+}
+
+/// Also writes a vote of its epoch, so that the start does not take the vote for lost.
+async fn store_first_snapshot<E: Env>(
+    env: &E,
+    log_dir: &Path,
+    image: Image,
+    voters: VoterSet,
+    last: TimestampMs,
+) -> Result<(), StorageError> {
+    let vote = ElectionState {
+        leader_epoch: image.position().1,
+        ..ElectionState::NONE
+    };
+    checkpoint::write(env, &directory(log_dir), image, voters, last).await?;
+    StateFile::new(env.disk().clone(), log_dir)
+        .store(vote)
+        .await
+}
+
+pub(crate) fn fresh_id(env: &impl Env) -> Uuid {
+    let mut bytes = [0; 16];
+    env.entropy().stream("recover", 0).fill_bytes(&mut bytes);
+    Uuid::from_random(bytes)
 }
 
 /// Formats an empty directory for the only voter of a new cluster, whose metadata begin as `image`.
@@ -159,14 +319,18 @@ pub async fn found_quorum<E: Env>(
     image.advance(NextOffset(1), LeaderEpoch(1));
     // The voter tells its address when it starts.
     let voters = VoterSet::new([found.identity.key]);
-    checkpoint::write(env, &directory(log_dir), image, voters, TimestampMs::NONE).await?;
-    Ok(())
+    Ok(store_first_snapshot(env, log_dir, image, voters, TimestampMs::NONE).await?)
 }
 
 /// Whether the quorum may have been recovered between two images.
 pub(crate) fn is_recovery(old: &Image, new: &Image) -> bool {
-    // The survivor's log can be shorter than that of `old`.
-    new.position().0.0 - old.position().0.0 > IDS_SKIPPED / 2
+    source_end_max(old.position().0, new.position().0).is_some()
+}
+
+/// If the quorum was recovered between two offsets: the most that the survivors can have had.
+pub(crate) fn source_end_max(old: NextOffset, new: NextOffset) -> Option<NextOffset> {
+    // Their logs can be shorter than `old`.
+    (new.0 - old.0 > IDS_SKIPPED / 2).then_some(NextOffset(new.0 - IDS_SKIPPED))
 }
 
 /// Applies the whole log, because all of it may be committed. Returns the time of the last record.

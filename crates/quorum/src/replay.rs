@@ -158,18 +158,19 @@ impl<E: Env> Replay<E> {
         apply(&mut self.image, batches, note).map(Some)
     }
 
-    /// Whether this broker has run while its quorum was recovered. It would delete the replicas that
-    /// `snapshot` lacks. After a restart it only renames them.
-    pub fn has_missed_recovery(&self, snapshot: &Image) -> bool {
+    /// Whether this broker would delete replicas that `snapshot` may have forgotten. After a restart it
+    /// only renames them. `may_forget`: see [`super::Quorum::may_be_forgotten_by`].
+    pub fn must_restart_for(&self, snapshot: &Image, may_forget: bool) -> bool {
         let has_logs = self.publisher.is_broker() && !self.publisher.is_first();
-        has_logs && is_recovery(&self.image, snapshot)
+        let lacks_topic = || (self.image.topics()).any(|it| snapshot.topic_by_id(it.id).is_none());
+        has_logs && (is_recovery(&self.image, snapshot) || (may_forget && lacks_topic()))
     }
 
     /// Goes on with the image of a snapshot, if that is newer.
-    pub fn skip_to(&mut self, image: Image) {
+    pub fn skip_to(&mut self, image: Image, may_forget: bool) {
         if image.position() > self.image.position() && !types::mutant!("CON-31") {
             if let Some(history) = &mut self.history
-                && is_recovery(&self.image, &image)
+                && (may_forget || is_recovery(&self.image, &image))
             {
                 // Replicas can be missing in the snapshot although nobody has deleted them.
                 *history = Arc::default();

@@ -33,6 +33,8 @@ pub(crate) struct Snapshots {
     since: Mono,
     /// The time of the newest record in the image.
     last: TimestampMs,
+    /// Whether the metadata can be read only from the newest snapshot. The next record makes another due.
+    is_only_copy: bool,
     is_busy: bool,
     /// Set after a failure.
     not_before: Mono,
@@ -77,7 +79,7 @@ impl Snapshots {
         if end.position() < start {
             let reason = format!(
                 "the metadata up to offset {end} can be read from snapshots, and the log from {start} to {log_end}: \
-                 what lies between is lost; restore the directory from a copy"
+                 what lies between is lost"
             );
             return Err(StorageError::Damaged {
                 path: dir.to_path_buf(),
@@ -88,6 +90,7 @@ impl Snapshots {
             // Delete damaged snapshots. Otherwise one could count as readable later.
             remove(disk, dir, id).await?;
         }
+        let is_in_log = start < end.position() && end <= log_end && log.faulty().is_empty();
         let config = empty.broker_config();
         let snapshots = Snapshots {
             bytes_max: config.metadata_log_max_record_bytes_between_snapshots,
@@ -97,6 +100,7 @@ impl Snapshots {
             bytes: 0,
             since: Mono(0),
             last: TimestampMs::NONE,
+            is_only_copy: end.0 > 0 && !is_in_log,
             is_busy: false,
             not_before: Mono(0),
         };
@@ -116,6 +120,11 @@ impl Snapshots {
         self.bytes = self.bytes.max(self.bytes_max);
     }
 
+    /// Whether records were applied since the newest snapshot.
+    pub fn is_behind(&self) -> bool {
+        self.bytes > 0
+    }
+
     /// More records were applied to the image.
     pub fn applied(&mut self, now: Mono, bytes: usize, last: &BatchHeader) {
         if self.bytes == 0 {
@@ -123,6 +132,9 @@ impl Snapshots {
         }
         self.bytes = self.bytes.saturating_add(bytes as i64);
         self.last = last.max_timestamp;
+        if std::mem::take(&mut self.is_only_copy) {
+            self.make_due();
+        }
     }
 
     /// The time of the next snapshot.
@@ -150,28 +162,42 @@ impl Snapshots {
         if let [.., older, _] = self.kept[..] {
             log.delete_records_before(older.end.position());
         }
-        let (env, dir) = (env.clone(), log.dir().to_path_buf());
-        if self.deadline().is_some_and(|at| at <= env.clock().mono()) {
-            if mutant!("CON-28") {
-                log.delete_records_before(image.position().0.position());
-            }
-            (self.is_busy, self.bytes) = (true, 0);
-            let voters = voters.as_of(image.position().0).clone();
-            let (image, last) = (image.clone(), self.last);
-            jobs.push(Box::pin(async move {
-                Job::Snapshot(write(&env, &dir, image, voters, last).await.map(Some))
-            }));
-        } else if !self.is_busy
+        self.write_if_due(env, log, image, voters, jobs);
+        if !self.is_busy
             && let [superfluous, next, _, ..] = self.kept[..]
             && next.end.position() <= log.log_start_offset()
         {
             self.is_busy = true;
             // If the file stays, the next start finds it.
             self.kept.remove(0);
+            let (env, dir) = (env.clone(), log.dir().to_path_buf());
             jobs.push(Box::pin(async move {
                 Job::Snapshot(remove(env.disk(), &dir, superfluous).await.map(|()| None))
             }));
         }
+    }
+
+    pub fn write_if_due<E: Env>(
+        &mut self,
+        env: &E,
+        log: &mut Log<E::Disk>,
+        image: &Image,
+        voters: &VoterHistory,
+        jobs: &mut Jobs<E>,
+    ) {
+        if self.deadline().is_none_or(|at| env.clock().mono() < at) {
+            return;
+        }
+        if mutant!("CON-28") {
+            log.delete_records_before(image.position().0.position());
+        }
+        (self.is_busy, self.bytes) = (true, 0);
+        let (env, dir) = (env.clone(), log.dir().to_path_buf());
+        let voters = voters.as_of(image.position().0).clone();
+        let (image, last) = (image.clone(), self.last);
+        jobs.push(Box::pin(async move {
+            Job::Snapshot(write(&env, &dir, image, voters, last).await.map(Some))
+        }));
     }
 
     /// A snapshot was written, or (`None`) the oldest was deleted.

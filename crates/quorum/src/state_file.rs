@@ -1,8 +1,8 @@
 //! The file `quorum-state` contains the current epoch and this node's vote in it.
 //!
 //! It has Kafka's format, a line of JSON (`QuorumStateData`, version 1), with one more field for a
-//! checksum. It is replaced as a whole, and durable before the node acts on it. If it cannot be read,
-//! that is an error, not a missing vote.
+//! checksum. It is replaced as a whole, and durable before the node acts on it. `open` decides what
+//! a node does without it.
 
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,10 @@ use serde::{Deserialize, Serialize};
 use storage::error::StorageError;
 use types::{BrokerId, LeaderEpoch, Uuid};
 
+use super::open::{directory, read_small};
+
+pub(crate) const NAME: &str = "quorum-state";
+
 #[derive(Clone)]
 pub(crate) struct StateFile<D> {
     disk: D,
@@ -21,26 +25,30 @@ pub(crate) struct StateFile<D> {
 
 impl<D: Disk> StateFile<D> {
     pub fn new(disk: D, log_dir: &Path) -> StateFile<D> {
-        let path = super::open::directory(log_dir).join("quorum-state");
+        let path = directory(log_dir).join(NAME);
         StateFile { disk, path }
     }
 
-    /// Reads the file, and makes it durable. Returns `ElectionState::NONE` if there is none.
-    pub async fn load(&self) -> Result<ElectionState, StorageError> {
-        let bytes = storage::files::read_whole(&self.disk, &self.path).await;
-        let Some(bytes) = bytes.map_err(StorageError::io(&self.path))? else {
-            return Ok(ElectionState::NONE);
-        };
-        // The last process can have ended between the rename and its sync. This one would repeat that vote
-        // without storing it, and a power loss could then free it to vote for another candidate.
-        let directory = self.path.parent().expect("the file is in a directory");
-        let synced = self.disk.sync_dir(directory).await;
-        synced.map_err(StorageError::io(directory))?;
-        parse(&bytes).map_err(|reason| StorageError::Damaged {
+    /// Reads the file, and makes it durable.
+    pub async fn load(&self) -> Result<Option<ElectionState>, StorageError> {
+        let state = self.read().await?;
+        if state.is_some() {
+            // The last process can have ended between the rename and its sync. This one would repeat that vote
+            // without storing it, and a power loss could then free it to vote for another candidate.
+            let directory = self.path.parent().expect("the file is in a directory");
+            let synced = self.disk.sync_dir(directory).await;
+            synced.map_err(StorageError::io(directory))?;
+        }
+        Ok(state)
+    }
+
+    /// `None` if there is no file.
+    pub async fn read(&self) -> Result<Option<ElectionState>, StorageError> {
+        let bytes = read_small(&self.disk, &self.path).await?;
+        let state = bytes.map(|bytes| parse(&bytes)).transpose();
+        state.map_err(|reason| StorageError::Damaged {
             path: self.path.clone(),
-            reason: format!(
-                "{reason}; the vote of this node is lost: restore the file or replace the node"
-            ),
+            reason: format!("is damaged ({reason})"),
         })
     }
 

@@ -39,7 +39,9 @@ pub(crate) struct Download {
 impl<E: Env> Quorum<E> {
     /// If a download is running, the replica asks again when that has ended.
     pub(crate) fn download(&mut self, from: BrokerId, id: SnapshotId) {
-        if !std::mem::replace(&mut self.is_downloading, true) {
+        if self.is_ahead_of(id) {
+            self.is_ahead_of_recovery = true;
+        } else if !std::mem::replace(&mut self.is_downloading, true) {
             self.fetch_piece(Download {
                 from,
                 id,
@@ -127,6 +129,7 @@ impl<E: Env> Quorum<E> {
 
     pub(crate) fn install(&mut self, snapshot: Snapshot, image: Image) {
         self.is_downloading = false;
+        let may_forget = self.may_be_forgotten_by(snapshot.id);
         let Some(log) = &self.log else { return };
         let (replica, id) = (&log.replica, snapshot.id);
         // Another leader may have sent these records meanwhile, and counts on later ones.
@@ -159,7 +162,7 @@ impl<E: Env> Quorum<E> {
         }
         self.generation += 1;
         self.snapshots.add(snapshot);
-        self.replay.skip_to(image);
+        self.replay.skip_to(image, may_forget);
     }
 }
 

@@ -40,6 +40,7 @@ impl QuorumReplica {
         if epoch.0 > self.epoch().0.saturating_add(EPOCH_JUMP_MAX) {
             return self.answer_request(token, Outcome::Refused(Refusal::UnknownEpoch), out);
         }
+        self.compare_with_sender(now, &request, out);
         let outcome = match request {
             Request::Vote {
                 epoch,
@@ -127,8 +128,10 @@ impl QuorumReplica {
         // committed records (Raft §5.4.1).
         let is_up_to_date =
             candidate_end >= (self.last_epoch(), self.log_end) || mutant!("CON-07/b");
+        let epoch_of_vote = LeaderEpoch(epoch.0.saturating_add(is_pre_vote.into()));
         // An observer votes, too: it may not know yet that it is a voter.
         let granted = is_up_to_date
+            && self.may_support(candidate.id, candidate_end, epoch_of_vote)
             && (!mutant!("CON-19") || self.is_voter())
             && match self.role {
                 Role::Leader(_) | Role::Resigned => false,

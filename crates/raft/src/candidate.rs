@@ -154,7 +154,12 @@ impl QuorumReplica {
         };
         if voters.is_majority(&ballot.granted) {
             if matches!(self.role, Role::Prospective { .. }) {
-                return self.campaign(now, out);
+                let next = LeaderEpoch(self.epoch().0.saturating_add(1));
+                let own_end = (self.last_epoch(), self.log_end);
+                return match self.may_support(self.config.me.id, own_end, next) {
+                    true => self.campaign(now, out),
+                    false => self.begin_wait(now, out),
+                };
             }
             sometimes!(Rare: "a candidate wins before its own vote is durable"
                 if !ballot.granted.contains(&self.config.me));

@@ -118,6 +118,10 @@ impl QuorumReplica {
                 self.append_fetched(high_watermark, batches, out) || is_empty
             }
             Outcome::Diverging { epoch, end } => self.truncate(epoch, end, out),
+            // A leader offers its snapshot only to a replica that lacks the last record in it.
+            Outcome::Snapshot(snapshot) if snapshot.end <= self.committed_end() => {
+                return self.resign_as_ahead(snapshot.end, out);
+            }
             Outcome::Snapshot(snapshot) => {
                 let from = leader;
                 out.push(Effect::FetchSnapshot { from, snapshot });
@@ -182,6 +186,10 @@ impl QuorumReplica {
             });
             self.request_sync(out);
         }
+        // A log with a record of the leader's epoch has all that earlier leaders have committed.
+        if self.last_epoch() == self.epoch() && leader_high_watermark <= self.log_end {
+            self.comparison = None;
+        }
         let committed = leader_high_watermark.min(self.log_end);
         if committed > self.high_watermark {
             self.high_watermark = committed;
@@ -195,16 +203,11 @@ impl QuorumReplica {
     fn truncate(&mut self, epoch: LeaderEpoch, end: NextOffset, out: &mut Vec<Effect>) -> bool {
         let ours = self.epochs.end_offset_for(epoch, self.log_end);
         let to = ours.map_or(end, |ours| ours.end.min(end));
-        let to = to.max(self.snapshot.end);
-        if to >= self.log_end {
+        if to < self.committed_end() {
+            self.resign_as_ahead(to, out);
             return false;
         }
-        if to < self.high_watermark {
-            let reason = format!(
-                "the leader's log ends at {to} for epoch {epoch}, but offsets up to {} were committed",
-                self.high_watermark
-            );
-            self.resign(Some(reason), out);
+        if to >= self.log_end {
             return false;
         }
         sometimes!(Uncommon: "a truncation takes back a change of voters"
@@ -221,6 +224,15 @@ impl QuorumReplica {
             fence: self.fence,
         });
         true
+    }
+
+    fn resign_as_ahead(&mut self, differs_at: NextOffset, out: &mut Vec<Effect>) {
+        let reason = format!(
+            "the leader's log differs at offset {differs_at} or before, but offsets up to {} were committed",
+            self.committed_end()
+        );
+        self.is_ahead = true;
+        self.resign(Some(reason), out);
     }
 
     pub(crate) fn snapshot_installed(

@@ -34,6 +34,7 @@ impl QuorumReplica {
         let epoch_start = self.log_end;
         let granting = granted.iter().copied().collect();
         self.asked = None;
+        self.comparison = None;
         self.election.leader_id = self.config.me.id;
         self.role = Role::Leader(Leadership {
             epoch_start,
@@ -229,6 +230,10 @@ impl QuorumReplica {
         let Role::Leader(leadership) = &mut self.role else {
             return self.answer_request(token, Outcome::Refused(Refusal::NotLeader), out);
         };
+        // The disk of the replica may have gone back to an earlier state. A late fetch only delays a commit.
+        if let Some(held) = leadership.held.get_mut(&replica) {
+            *held = from.min(*held);
+        }
         let is_voter = self.voters.latest().contains(replica);
         if is_voter && leadership.heard.insert(replica) {
             self.count_fetching_voter(now, out);
@@ -242,8 +247,7 @@ impl QuorumReplica {
             unreachable!("the role was checked above")
         };
         if is_voter || leadership.held.len() < REPLICAS_MAX {
-            let held = leadership.held.entry(replica).or_default();
-            *held = from.max(*held);
+            leadership.held.insert(replica, from);
         }
         let parked = Parked {
             token,
@@ -264,14 +268,21 @@ impl QuorumReplica {
     /// `last_epoch` is the epoch of its last record.
     fn log_difference(&self, from: NextOffset, last_epoch: LeaderEpoch) -> Option<Outcome> {
         let SnapshotId { end, epoch } = self.snapshot;
+        let ours = self.epochs.end_offset_for(last_epoch, self.log_end);
         if from < end || last_epoch < epoch || (from == end && last_epoch != epoch) {
+            // The snapshot would hide that the replica has other records, which it may know to be committed.
+            if let Some(ours) = ours.filter(|it| it.end < from) {
+                return Some(Outcome::Diverging {
+                    epoch: last_epoch,
+                    end: ours.end,
+                });
+            }
             sometimes!(Common: "a replica of the quorum needs a snapshot" if end > NextOffset(0));
             return (end > NextOffset(0)).then_some(Outcome::Snapshot(self.snapshot));
         }
         if from == end || mutant!("CON-46") {
             return None;
         }
-        let ours = self.epochs.end_offset_for(last_epoch, self.log_end);
         match ours {
             Some(ours) if ours.epoch == last_epoch && from <= ours.end => None,
             Some(ours) => Some(Outcome::Diverging {

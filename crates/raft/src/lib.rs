@@ -14,9 +14,11 @@
 //! * Every election uses a higher epoch than all before, also after a restart.
 //! * `high_watermark <= log_end` and `durable_end <= log_end`. The high watermark never decreases.
 //! * A leader advances the high watermark only beyond the first record of its own epoch.
+//! * A replica never removes a record that it knows to be committed. It resigns instead.
 
 mod answers;
 mod candidate;
+mod comparison;
 mod election;
 mod follower;
 mod founding;
@@ -25,6 +27,7 @@ mod message;
 mod quorum;
 mod voters;
 
+pub use comparison::EPOCHS_SKIPPED_MIN;
 pub use election::{Ballot, ElectionState, Leadership, Role};
 pub use message::{
     Batch, ChangeRefusal, Effect, Fence, Input, Outcome, Recovered, Refusal, Rejection, Reply,

@@ -18,6 +18,8 @@ pub enum Timer {
     CheckQuorum,
     /// Repeats requests without an answer.
     Retry,
+    /// A replica that has just started has waited long enough for the logs of the other voters.
+    Comparison,
 }
 
 /// A snapshot of all records below `end`. The last of them has the epoch `epoch`.
@@ -134,6 +136,10 @@ pub struct Recovered {
     pub durable_end: NextOffset,
     /// The sets of voters in the log, with their offsets.
     pub voters: Vec<(Offset, VoterSet)>,
+    /// The records below this offset were committed before the start. It can be too low.
+    pub committed: NextOffset,
+    /// Whether the disk can have gone back to an earlier state. That is so whenever a process starts.
+    pub may_be_old: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use partition::EpochCache;
 use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, mutant, sometimes};
 
+use crate::comparison::Comparison;
 use crate::election::{ElectionState, Leadership, Role};
 use crate::leader::Parked;
 use crate::message::{Effect, Fence, Input, Recovered, Request, SnapshotId, Timer};
@@ -60,6 +61,12 @@ pub struct QuorumReplica {
     pub(crate) log_end: NextOffset,
     pub(crate) durable_end: NextOffset,
     pub(crate) high_watermark: NextOffset,
+    /// See [`Recovered::committed`].
+    committed_before_start: NextOffset,
+    /// Whether this replica has resigned because its leader lacks committed records.
+    pub(crate) is_ahead: bool,
+    /// Ends when this replica leads, or has caught up with a leader.
+    pub(crate) comparison: Option<Comparison>,
     /// The fetch in flight.
     pub(crate) asked: Option<Request>,
     /// Fetches of others that wait for new records.
@@ -91,6 +98,9 @@ impl QuorumReplica {
             log_end: recovered.log_end,
             durable_end: recovered.durable_end.min(recovered.log_end),
             high_watermark: recovered.snapshot.end,
+            committed_before_start: recovered.committed.min(recovered.log_end),
+            is_ahead: false,
+            comparison: None,
             asked: None,
             parked: BTreeMap::new(),
             founders_met: BTreeMap::new(),
@@ -110,6 +120,7 @@ impl QuorumReplica {
                 ..ElectionState::NONE
             };
         }
+        replica.comparison = (recovered.may_be_old).then(|| Comparison::new(replica.epoch()));
         replica.check();
         replica
     }
@@ -121,6 +132,7 @@ impl QuorumReplica {
             Input::TimerFired(Timer::Election) => self.election_timeout(now, out),
             Input::TimerFired(Timer::CheckQuorum) => self.check_quorum(now, out),
             Input::TimerFired(Timer::Retry) => self.retry(out),
+            Input::TimerFired(Timer::Comparison) => self.end_wait(now, out),
             Input::ElectionPersisted(state) => self.election_persisted(now, state, out),
             Input::Propose {
                 token,
@@ -320,7 +332,7 @@ impl QuorumReplica {
         }
         self.snapshot = snapshot;
         self.is_founding = false;
-        self.epochs.truncate_from_start(snapshot.end.position());
+        // The epochs stay. They show where the log of a replica that needs the snapshot differs.
         self.voters.truncate_from_start(snapshot.end);
     }
 
@@ -486,6 +498,19 @@ impl QuorumReplica {
     #[must_use]
     pub fn high_watermark(&self) -> NextOffset {
         self.high_watermark
+    }
+
+    /// The end of the records that this replica knows to be committed, also from before its start.
+    #[must_use]
+    pub fn committed_end(&self) -> NextOffset {
+        self.high_watermark.max(self.committed_before_start)
+    }
+
+    /// Whether this replica has resigned because its leader lacks committed records. That happens
+    /// only if voters have lost what they had on their disks.
+    #[must_use]
+    pub fn is_ahead_of_leader(&self) -> bool {
+        self.is_ahead
     }
 
     /// The durable end of each replica's log, if this replica is the leader.

@@ -30,6 +30,7 @@ transcripts! {
     epochs_used_up
     following
     observer_ahead
+    old_disk
     only_voter
     proposals
     restart

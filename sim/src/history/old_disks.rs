@@ -38,6 +38,7 @@ impl History {
     /// The node's disk has gone back to the snapshot.
     pub(crate) fn restored(&self, node: BrokerId, mut snapshot: Snapshot) {
         self.wiped(node, None);
+        self.roll_back_voter(node);
         for (at, register) in &mut self.lock().registers {
             register.restored(node, snapshot.remove(at));
         }

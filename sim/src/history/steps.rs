@@ -248,6 +248,13 @@ impl StepObserver for Steps {
     }
 }
 
+impl History {
+    /// The disk of this stopped node goes back to an earlier snapshot, and its voter with it.
+    pub(super) fn roll_back_voter(&self, node: BrokerId) {
+        self.lock().specifications[0].quorum.roll_back(node);
+    }
+}
+
 impl Inner {
     /// An elected replica cuts its log where the bucket ends.
     pub(crate) fn follow_bucket(&mut self, node: BrokerId, at: TopicPartition, to: i64) {

@@ -66,6 +66,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "a new disk votes in the name of the old one"),
     bug("CON-shrunk-to-one", "raft", &["V5", "V1"], "raft",
         "the last voter of a quorum ignores the later epoch of a voter that it has removed"),
+    bug("CON-old-voter-votes", "raft", &["K1", "K3", "K5", "K23"], "broker, specs",
+        "a voter that has just started votes without comparing its log with those of the others"),
     bug("CON-52/b", "raft", &["K1", "K5", "V5", "K23"], "raft, specs",
         "a change of voters survives its truncation"),
     bug("CTL-01", "controller", &["V5", "C2"], "controller",

@@ -46,6 +46,9 @@ pub(crate) enum Event {
     Restart,
     /// The node starts again with an empty directory.
     DiskLoss,
+    /// The node starts again with an earlier snapshot of its disk. That takes longer than a replaced
+    /// leader needs to step down.
+    OldDisk,
     /// Writes of the log and of the vote wait until [`Action::Sync`].
     SlowDisk,
     /// A copy of a request waits until [`Action::Deliver`].
@@ -250,6 +253,10 @@ impl State {
         match event {
             Event::Propose => node.replica.is_leader(),
             Event::SlowDisk => !node.is_slow,
+            Event::OldDisk => !self.nodes.iter().any(|it| {
+                matches!(it.replica.role(), Role::Leader(_))
+                    && it.replica.epoch() < node.replica.epoch()
+            }),
             Event::Snapshot => node.replica.high_watermark() > node.disk.snapshot.end,
             Event::LateRequest | Event::LateAnswer => false,
             _ => true,
@@ -293,6 +300,7 @@ impl State {
             Event::PowerLoss => self.restart(n),
             Event::Restart => self.resign_and_restart(n),
             Event::DiskLoss => self.lose_disk(n),
+            Event::OldDisk => self.roll_back(n),
             Event::SlowDisk => self.nodes[n].is_slow = true,
             Event::Snapshot => self.make_snapshot(n),
             Event::AddVoter | Event::RemoveVoter => {

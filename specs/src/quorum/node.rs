@@ -73,6 +73,8 @@ impl Disk {
             voters: entries()
                 .filter_map(|(at, it)| Some((at, it.voters.clone()?)))
                 .collect(),
+            committed: end(0),
+            may_be_old: true,
         };
         let config = QuorumConfig {
             voters: self.voters(first).clone(),
@@ -176,6 +178,27 @@ impl State {
             .push((disk.config.me, disk.log[..disk.durable].to_vec()));
         disk.config.me.directory_id.0[0] += 1;
         *disk = Disk::new(disk.config.clone());
+        self.restart(n);
+    }
+
+    /// The disk goes back to its state in [`Start::Led`].
+    pub(super) fn roll_back(&mut self, n: usize) {
+        self.late
+            .retain(|it| !matches!(it, Message::Request { to, .. } if *to == n));
+        let disk = &mut *self.nodes[n].disk;
+        self.lost_disks
+            .push((disk.config.me, disk.log[..disk.durable].to_vec()));
+        disk.log.truncate(1);
+        (disk.durable, disk.snapshot) = (1, SnapshotId::default());
+        disk.election = ElectionState {
+            leader_epoch: disk.log[0].epoch,
+            leader_id: BrokerId::NONE,
+            voted: (n == 0).then_some(disk.config.me),
+        };
+        self.refinement.judge(&mut self.broken, |it| {
+            it.roll_back(id(n));
+            Ok(())
+        });
         self.restart(n);
     }
 
@@ -483,6 +506,8 @@ fn check_vote(
         .log
         .last()
         .is_none_or(|last| (last_epoch, log_end) >= (last.epoch, end(disk.log.len())));
+    // The wait of a replica that has just started is bounded by a timer, which this model lacks.
+    let is_free = !replica.is_comparing();
     if is_pre_vote {
         broken.unless(replica.epoch() <= before.max(epoch), PRE_VOTE_HARMLESS);
         let has_no_leader = matches!(
@@ -494,10 +519,10 @@ fn check_vote(
         );
         let refuses = |it: &Effect| matches!(it, Effect::Answer { reply, .. } if reply.outcome == Outcome::Vote { granted: false });
         broken.unless(
-            !(has_no_leader && is_complete && effects.iter().any(refuses)),
+            !(has_no_leader && is_complete && is_free && effects.iter().any(refuses)),
             TAKES_PART,
         );
-    } else if epoch > before && voter == disk.config.me && is_complete {
+    } else if epoch > before && voter == disk.config.me && is_complete && is_free {
         broken.unless(replica.election().voted == Some(candidate), TAKES_PART);
     }
 }

@@ -29,6 +29,10 @@ pub(crate) fn all(has_specification: bool) -> Vec<Scenario> {
         Scenario::new("m3-late-request", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateRequest)])),
         Scenario::new("m3-late-answer", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateAnswer)]))
             .kills(&["CON-40", "CON-45"]),
+        Scenario::new("m3-old-disk", specified(model(3, Led, &[(1, Propose), (1, OldDisk), (1, Timeout)])))
+            .kills(&["CON-old-voter-votes"]),
+        Scenario::new("m3-old-disk-walks", specified(model(3, Led, &[(3, Propose), (1, OldDisk), (6, Timeout), (1, SlowDisk), (1, PowerLoss), (1, Snapshot)])))
+            .by_walks(2_000),
         Scenario::new("m3-full", model(3, Led, &[(3, Propose), (2, Timeout), (1, SlowDisk), (1, PowerLoss), (1, LateRequest)]))
             .by_walks(2_000),
         Scenario::new("m3-walks", model(3, Led, &EVERYTHING[..8])).by_walks(5_000),

@@ -32,7 +32,7 @@ use crate::cluster::log_dirs::{self, assignments, moves};
 use crate::cluster::membership::broker::Lifecycle;
 use crate::cluster::membership::neighbours::Neighbours;
 use crate::cluster::membership::voter::Applicant;
-use crate::cluster::membership::{copies, evidence, file, join, returning};
+use crate::cluster::membership::{copies, evidence, file, join, peers_mark, returning};
 use crate::cluster::publish::Publisher;
 use crate::cluster::{ClusterView, fresh_id};
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
@@ -135,6 +135,13 @@ impl<E: Env> Node<E> {
         let mut random = env.entropy().stream("node", 0);
         let [incarnation_id, fresh_replica, fresh_ids @ ..] =
             [(); 4].map(|()| fresh_id(&mut random));
+        let peers_mark = process.peers_mark.clone().filter(|_| config.founds_alone());
+        if let Some(mark) = &peers_mark {
+            peers_mark::check(env.disk(), &config.log_dir, mark)
+                .await
+                .map_err(|error| StartError::Stopped(Arc::new(error)))?;
+        }
+        quorum::owner::restore(env.disk(), &config.log_dir).await?;
         let cluster_id = join::cluster_id(&env, &config).await?;
         let dir = LogDir::open(
             env.disk(),
@@ -144,7 +151,7 @@ impl<E: Env> Node<E> {
             fresh_ids,
         )
         .await?;
-        missed::check_mark(env.disk(), &config.log_dir)
+        quorum::check_marks(env.disk(), &config.log_dir)
             .await
             .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         let logs = log_dirs::open(&env, &config, &dir).await?;
@@ -161,6 +168,12 @@ impl<E: Env> Node<E> {
         let found = Found::open(&env, &settings, &logs, &empty, key, fresh_replica)
             .await
             .map_err(crate::QuorumError::from)?;
+        if let Some(mark) = &peers_mark {
+            peers_mark::check_voters(&env, &found, mark)
+                .await
+                .map_err(|error| StartError::Stopped(Arc::new(error)))?;
+        }
+        quorum::owner::keep_copy(env.disk(), &config.log_dir).await;
         copies::check(&env, &config, dir.cluster_id(), &found)
             .await
             .map_err(|error| StartError::Stopped(Arc::new(error)))?;
@@ -299,6 +312,10 @@ impl<E: Env> Node<E> {
             };
             node.tasks
                 .spawn("voter", node.failure.clone().watch(applicant.run()));
+        }
+        if let Some(mark) = peers_mark {
+            let keeping = peers_mark::keep(context.cluster.clone(), mark);
+            node.tasks.spawn("peers-mark", keeping);
         }
         node.tasks
             .spawn("evidence", evidence::watch_brokers(context.cluster.clone()));

@@ -92,6 +92,39 @@ fn an_emptied_founder_serves_no_client() {
 }
 
 #[test]
+fn a_node_that_has_had_peers_founds_no_cluster_while_they_are_down() {
+    let mut cluster = Nodes::new(1, 0, single);
+    cluster.process.peers_mark = Some("/state/voters".into());
+    cluster.add(1, single(1));
+    cluster.process.peers_mark = None;
+    let loses_its_directory = |cluster: &mut Nodes| {
+        cluster.pause(3_000);
+        cluster
+            .machines
+            .clone()
+            .into_keys()
+            .for_each(|n| cluster.kill(n));
+        assert!(
+            cluster
+                .world
+                .lose_directory(cluster.machines[&1], "/data".as_ref())
+        );
+        cluster.start(1);
+        cluster.ready(1)
+    };
+    // As long as it is alone, it formats itself.
+    assert_eq!(loses_its_directory(&mut cluster), Ok(()));
+    (2..=3).for_each(|n| cluster.add(n, joiner(n, 1)));
+    let error = loses_its_directory(&mut cluster).unwrap_err();
+    assert!(error.contains("--join node-2:9092,node-3:9092"), "{error}");
+    assert!(!cluster.has_file(1, &["/data/"]));
+    cluster.kill(1);
+    cluster.configure(1, joiner(1, 2));
+    (1..=3).for_each(|n| cluster.start(n));
+    cluster.ready(1).unwrap();
+}
+
+#[test]
 fn only_its_own_cluster_id_stops_a_founder_that_has_long_been_in_use() {
     for has_id in [false, true] {
         let mut cluster = grown(Roles::Combined, has_id);

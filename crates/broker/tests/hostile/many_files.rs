@@ -91,7 +91,7 @@ fn first_batches(site: &mut Site, partitions: i32) -> (i64, u64) {
 #[test]
 pub fn a_fetch_reads_several_files_at_a_time() {
     let (ms, _) = first_batches(&mut filled(limits().open_files), PARTITIONS);
-    assert!((READ_MS..8 * READ_MS).contains(&ms), "{ms}");
+    assert!((READ_MS..12 * READ_MS).contains(&ms), "{ms}");
 }
 
 /// Each index has three files, and each read takes 300 ms.
@@ -115,7 +115,7 @@ fn a_node_that_is_short_of_descriptors_reads_one_file_at_a_time() {
         ..limits().open_files
     };
     let (ms, _) = first_batches(&mut filled(open_files), PARTITIONS);
-    assert!(ms > 8 * READ_MS, "{ms}");
+    assert!(ms > 12 * READ_MS, "{ms}");
 }
 
 /// Without reading ahead, each file is opened and read once.

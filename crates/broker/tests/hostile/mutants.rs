@@ -21,6 +21,7 @@ fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
 /// Bugs that Ottla or Kafka once had, and the tests that fail with them.
 #[rustfmt::skip]
 const OWN: &[(&str, fn())] = &[
+    ("CON-old-voter-votes", crate::old_voters::an_old_voter_elects_nobody_past_a_fuller_one),
     ("JRN-doubt-is-trusted", crate::journals::a_replica_in_doubt_waits_for_the_others),
     ("OWN-1a254", founding::damage_allows_a_founding_only_before_the_first_one),
     ("OWN-1a4cb", founding::the_last_voter_starts_although_a_node_names_an_old_leader),

@@ -80,7 +80,17 @@ pub fn joiner(n: i32, through: i32) -> BrokerConfig {
 impl Nodes {
     /// Starts machines 1 to `nodes`, and waits until they serve.
     pub fn new(seed: u64, nodes: i32, config: impl Fn(i32) -> BrokerConfig) -> Nodes {
-        let mut world = World::new(seed, Profile::calm());
+        Nodes::of(Profile::calm(), seed, nodes, config)
+    }
+
+    /// The same in another world.
+    pub fn of(
+        profile: Profile,
+        seed: u64,
+        nodes: i32,
+        config: impl Fn(i32) -> BrokerConfig,
+    ) -> Nodes {
+        let mut world = World::new(seed, profile);
         let client = world.start_node("client", |_| std::future::pending());
         let mut cluster = Nodes {
             world,

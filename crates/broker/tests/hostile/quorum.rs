@@ -1,7 +1,5 @@
 //! Nodes that found a cluster, join it, die, lose their disks, or do not belong to it.
 
-use std::path::Path;
-
 use broker::{BrokerConfig, Roles};
 use env::{Disk, Env};
 use futures_util::FutureExt;
@@ -12,7 +10,6 @@ use protocol::{
 };
 use types::{BrokerId, ErrorCode, Uuid};
 
-use crate::machine::{Descriptors, machine};
 use crate::nodes::{Nodes, founder, host, joiner, listener, single};
 use crate::site::{OTHER_PORT, PORT, Wire};
 
@@ -210,7 +207,7 @@ fn two_emptied_disks_found_nothing_and_the_survivor_recovers_the_quorum() {
     assert_eq!(cluster.ready(3).unwrap_err(), "still starting");
     cluster.kill(3);
 
-    assert_eq!(recover(&mut cluster, 3).topics, 1);
+    assert_eq!(cluster.recover(3, &[], &[1, 2]).unwrap().topics, 1);
     cluster.start(3);
     (1..=3).for_each(|n| cluster.ready(n).unwrap());
     assert_eq!(cluster.leaders(3, "orders"), [3; 3]);
@@ -219,33 +216,15 @@ fn two_emptied_disks_found_nothing_and_the_survivor_recovers_the_quorum() {
     assert_eq!(cluster.voters(1).len(), 3);
 }
 
-/// Makes a stopped node the only voter.
-fn recover(cluster: &mut Nodes, n: i32) -> broker::QuorumRecovery {
-    let (survivor, world) = (cluster.machines[&n], &mut cluster.world);
-    let workshop = world.add_node("workshop", |_| std::future::pending());
-    world.swap_disks(survivor, workshop);
-    world.start(workshop);
-    let env = machine(world.env(workshop), Descriptors::unlimited());
-    let recovering =
-        async move { broker::recover_quorum(&env, Path::new("/data"), BrokerId(n), true).await };
-    let recovery = world.block_on(workshop, recovering).unwrap().unwrap();
-    assert_eq!(recovery.voters.len(), 3);
-    world.lose_power(workshop);
-    world.swap_disks(survivor, workshop);
-    recovery
-}
-
 #[test]
-fn a_node_that_runs_during_a_recovery_keeps_the_logs_of_a_forgotten_topic() {
+fn a_node_that_runs_during_a_recovery_must_start_again() {
     let mut cluster = Nodes::new(1, 3, founder);
-    cluster.world.lose_power(cluster.machines[&3]);
-    cluster.kill(3);
-    cluster.pause(15_000);
-    cluster.create(1, "orders", 2);
+    cluster.create(1, "orders", 3);
     cluster.pause(1_000);
+    cluster.kill(3);
     cluster.destroy(2);
     cluster.pause(5_000);
-    assert_eq!(recover(&mut cluster, 3).topics, 0);
+    cluster.recover(3, &[], &[1, 2]).unwrap();
     cluster.start(3);
     cluster.pause(20_000);
     let failure = cluster.take(1).failed().now_or_never().unwrap();
@@ -256,12 +235,6 @@ fn a_node_that_runs_during_a_recovery_keeps_the_logs_of_a_forgotten_topic() {
     cluster.kill(1);
     cluster.start(1);
     cluster.ready(1).unwrap();
-    let files = cluster.world.files(cluster.machines[&1]);
-    assert!(
-        files
-            .keys()
-            .any(|path| path.contains("orders") && path.contains("stray"))
-    );
 }
 
 /// Damages a file of a voter's metadata log. Returns whether logs of partitions were set aside.

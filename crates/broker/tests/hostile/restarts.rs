@@ -46,7 +46,8 @@ pub fn a_broker_that_starts_slowly_sends_clients_to_the_others() {
     *cluster.descriptors[2].slow_dir.lock().unwrap() = Some("/data/orders-0".into());
     cluster.wait(1_000);
     cluster.world.start(cluster.nodes[2]);
-    cluster.wait(500);
+    // Two slow reads come before it knows of the other brokers.
+    cluster.wait(750);
     let (env, began) = (cluster.world.env(cluster.client), cluster.now_ms());
     let asking = async move {
         let mut wire = Wire::at(&env, &host(2), PORT).await;

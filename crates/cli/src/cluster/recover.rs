@@ -7,29 +7,37 @@ use admin::connect;
 use admin::exit::{self, Exit, Failure};
 use admin::output::{self, Output, Time, rows, table, tell};
 use anyhow::Result;
-use broker::QuorumRecovery;
-use broker_tokio::{recover_quorum, recover_quorum_with};
+use broker::{QuorumRecovery, RecoveryRequest};
+use broker_tokio::recover_quorum;
 use clap::Args;
 use metadata::Image;
 use node::settings::machine::Machine;
 use node::settings::{Settings, Sources, bucket, node_config};
 use tier::key::SnapshotKey;
+use types::BrokerId;
 
 /// Make one surviving controller the only voter, when half of the voters or more are lost for good.
 ///
-/// Stop all nodes first. The command works on the data directory. Run it on one node only: the one for which --dry-run
-/// shows the highest EPOCH, and then the highest END. Changes of topics, settings and leaders that this node had not
-/// copied are lost, unless the configuration names a bucket that has newer metadata.
+/// Stop all nodes first, and run the command on one node only. It uses the newest metadata of all survivors, so name
+/// each other node with --survivor or --lost. Changes that no survivor had copied are lost, unless the configuration
+/// names a bucket that has newer metadata.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster quorum recover --data data --dry-run
-  ottla cluster quorum recover --config server.properties")]
+  ottla cluster quorum recover --config server.properties --lost 1,2
+  ottla cluster quorum recover --data data --lost 1,2 --survivor copy-of-node-4")]
 pub(super) struct Recover {
     /// Data directory [default: log.dirs of the configuration].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Use only this node's metadata, even if the bucket has newer ones or cannot be read.
+    /// Data directory of another surviving node, or a folder with copies of its meta.properties and __cluster_metadata-0.
+    #[arg(long, value_name = "DIR")]
+    survivor: Vec<PathBuf>,
+    /// Ids of the nodes that have lost their disks.
+    #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
+    lost: Vec<u16>,
+    /// Use only the survivors' metadata, even if the bucket has newer ones or cannot be read.
     #[arg(long)]
     without_bucket: bool,
     #[command(flatten)]
@@ -39,8 +47,10 @@ pub(super) struct Recover {
 }
 
 rows! {
-    /// What a surviving node knows of the cluster's metadata.
+    /// The surviving node with the newest metadata.
     struct Survivor {
+        /// Id of the node.
+        node: i32 => "NODE",
         /// Epoch of its last metadata record.
         epoch: i32 => "EPOCH",
         /// End of its metadata log.
@@ -71,22 +81,41 @@ pub(super) fn run(args: &Recover, output: Output) -> Result<Exit> {
         )
         .next("stop the node, and check `--data DIR`")
     };
+    let request = RecoveryRequest {
+        survivors: args.survivor.clone(),
+        lost: args.lost.iter().map(|id| BrokerId((*id).into())).collect(),
+        ..RecoveryRequest::default()
+    };
     // Each call has an environment of its own, which holds the lock of the directory.
     let found = connect::run(None, async |env, _| {
-        Ok((recover_quorum(&env, &config.log_dir, node, false).await).map_err(refused)?)
+        Ok(
+            (recover_quorum(&env, &config.log_dir, node, request.clone()).await)
+                .map_err(refused)?,
+        )
     })?;
+    match found.check_complete() {
+        Err(error) if args.consent.dry_run => tell!("{error}"),
+        Err(error) => {
+            let text = format!("cannot recover the quorum: {error}");
+            return Err(Failure::new(Exit::Precondition, text)
+                .next("`ottla cluster quorum recover --help` has examples")
+                .into());
+        }
+        Ok(()) => {}
+    }
     let newer = match args.without_bucket {
         true => None,
         false => newer_metadata(&settings, &found)?,
     };
-    let source = newer
-        .as_ref()
-        .map_or("its last record".to_owned(), |(key, _)| {
+    let source = newer.as_ref().map_or(
+        format!("the last record of node {}", found.node),
+        |(key, _)| {
             format!(
                 "the bucket's newer metadata of {}",
                 Time(key.written_at.0).utc()
             )
-        });
+        },
+    );
     let found = survivor(found);
     let text = table(output, std::slice::from_ref(&found));
     if args.consent.dry_run && newer.is_some() {
@@ -99,10 +128,12 @@ pub(super) fn run(args: &Recover, output: Output) -> Result<Exit> {
     })? {
         let has_newer = newer.is_some();
         connect::run(None, async |env, _| {
-            let recovered = match newer {
-                Some((_, image)) => recover_quorum_with(&env, &config.log_dir, node, image).await,
-                None => recover_quorum(&env, &config.log_dir, node, true).await,
+            let request = RecoveryRequest {
+                newer: newer.map(|(_, image)| image),
+                execute: true,
+                ..request
             };
+            let recovered = recover_quorum(&env, &config.log_dir, node, request).await;
             Ok(recovered.map_err(refused)?)
         })?;
         tell!("node {node} is the only voter; topics, settings and leaders are as of {source}");
@@ -135,7 +166,7 @@ fn newer_metadata(
     let newest =
         crate::objects::newest_of_cluster(settings, found.cluster_id).map_err(|error| {
             Failure::of("looking for newer metadata in the bucket", error)
-                .next("`--without-bucket` uses only this node's metadata")
+                .next("`--without-bucket` uses only the survivors' metadata")
         })?;
     let is_newer = |(_, image): &(_, Image)| {
         let (end, epoch) = image.position();
@@ -146,6 +177,7 @@ fn newer_metadata(
 
 fn survivor(found: QuorumRecovery) -> Survivor {
     Survivor {
+        node: found.node.0,
         epoch: found.last_epoch.0,
         end: found.log_end.0,
         last_change: found.last_change.map(|time| Time(time.0)),

@@ -132,7 +132,9 @@ pub(super) const EVENTS: &[Event] = events! {
         "Check whether the disk hangs. Otherwise send less, or move partitions to other disks.";
     "log_repairing" "A replica has damaged records, and copies them from the leader again."
         "Check the disk.";
-    "metadata_damaged" "The node's copy of the cluster metadata is damaged. It uses an older snapshot or another voter's copy."
+    "metadata_ahead" "The node stops, because it has committed metadata that its cluster has lost. It keeps them, and all its logs."
+        "`ottla cluster quorum recover` makes the cluster go back to them, and `ottla log repair DIR` gives them up.";
+    "metadata_damaged" "A file of the node's copy of the cluster metadata is damaged. The node replaces it from its other files, or from another voter."
         "Check the disk.";
     "metadata_write_failed" "The node cannot write a file that belongs to the cluster metadata."
         "Check that the first data directory has space and can be written.";
@@ -194,6 +196,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Do what the message says. `ottla doctor cluster` lists such partitions.";
     "upload_unfinished" "The node has stopped before it could upload all records of its tiered topics. They are on the disks."
         "Before you give the disks up, start the node and run `ottla objects flush`.";
+    "voters_not_compared" "After its start, this voter has not heard from all others. The quorum elects a leader without them."
+        "Start the other voters. If this node's disk was restored from a snapshot, one of them can stop with `metadata_ahead`.";
 };
 
 #[cfg(test)]

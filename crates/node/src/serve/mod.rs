@@ -4,6 +4,7 @@ pub mod args;
 pub mod configure;
 mod flight;
 mod nodes;
+mod peers_mark;
 mod ports;
 mod shutdown;
 mod start_error;
@@ -147,6 +148,7 @@ pub fn run(
             .map_err(|error| Failure::storage("cannot create the data directory", error))?;
         let process = broker::program::Process {
             has_file: true,
+            peers_mark: peers_mark::path(&data),
             log_levels: logging::levels(),
             schemas: schemas.clone().map(|it| it as _),
             links: Some(Arc::new(link::Runner::new(runtime.env(), link_files))),

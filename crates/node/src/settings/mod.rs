@@ -179,13 +179,17 @@ impl Settings {
                 values.insert(0, (Origin::File(path.clone(), line), value));
             }
         }
-        // Storage reports a file that cannot be read.
+        // Storage reports a file that cannot be read. The node restores a damaged one from its copy.
+        let node_id_in = |path: PathBuf| {
+            let mut entries = read_entries(&path).ok()?.into_iter();
+            let id = entries.find(|it| it.key == "node.id" && it.value.parse::<i32>().is_ok())?;
+            Some((path, id))
+        };
         if self.get("node.id").or(self.get("broker.id")).is_none()
-            && let Ok(path) = node_config::log_dir(&self).map(|dir| dir.join("meta.properties"))
-            && let Some(id) = read_entries(&path)
+            && let Ok(dir) = node_config::log_dir(&self)
+            && let Some((path, id)) = ["meta.properties", "meta.properties.copy"]
                 .into_iter()
-                .flatten()
-                .find(|it| it.key == "node.id")
+                .find_map(|name| node_id_in(dir.join(name)))
         {
             self.add(Origin::File(path, id.line), id.key, id.value);
         }

@@ -487,7 +487,7 @@ impl World {
         let seed = self.random.next_u64();
         let this = &mut self.nodes[node];
         let start = this.snapshot.end.0 as usize;
-        this.committed = start;
+        let committed = std::mem::replace(&mut this.committed, start);
         let mut epochs = EpochCache::default();
         let mut voters = Vec::new();
         for (offset, record) in this.log.iter().enumerate() {
@@ -513,6 +513,9 @@ impl World {
             log_end,
             durable_end: log_end,
             voters,
+            committed: NextOffset(committed as i64),
+            // With a wait after each start, too few elections would succeed between the crashes.
+            may_be_old: seed.is_multiple_of(4),
         };
         let first = VoterSet::new((0..self.faults.replicas as usize).map(|id| key(id, 0)));
         let mut config = QuorumConfig::new(this.key, first, seed);

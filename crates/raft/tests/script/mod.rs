@@ -74,6 +74,11 @@ pub(crate) fn run(script: &str) -> String {
                 Some(Input::TimerFired(Timer::Election))
             }
             "check-quorum" => Some(Input::TimerFired(Timer::CheckQuorum)),
+            "waited" => Some(Input::TimerFired(Timer::Comparison)),
+            "snapshot-made" => Some(Input::SnapshotMade(SnapshotId {
+                end: NextOffset(number("end", 0)),
+                epoch: host.replica.last_epoch(),
+            })),
             "retry" => Some(Input::TimerFired(Timer::Retry)),
             // A request from another replica.
             "vote-wanted" | "pre-vote-wanted" | "leads" | "leads-no-more" | "fetches" => {
@@ -255,6 +260,8 @@ fn recovered(args: &BTreeMap<&str, i64>, persisted: ElectionState) -> Host {
                 log_end: NextOffset(log_end),
                 durable_end: NextOffset(number("durable", log_end)),
                 voters: Vec::new(),
+                committed: NextOffset(number("committed", 0)),
+                may_be_old: number("old", 0) == 1,
             },
         ),
         persisted: election,

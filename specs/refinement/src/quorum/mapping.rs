@@ -149,6 +149,8 @@ impl<'a> Step<'a> {
                 ..
             } => epoch.0,
             Input::Reply { reply, .. } => reply.epoch.0,
+            // A replica that gives up on comparing logs skips epochs.
+            Input::TimerFired(Timer::Comparison) => self.after.epoch,
             _ => 0,
         };
         if heard.min(self.after.epoch) > self.now().epoch {

@@ -202,6 +202,18 @@ impl Quorum {
         }
     }
 
+    /// The disk of this stopped node goes back to an earlier snapshot. What it has told others still
+    /// binds it, so only its votes for itself in lost elections are forgotten.
+    pub fn roll_back(&mut self, node: types::BrokerId) {
+        self.replicas.retain(|key, _| key.0 != node.0);
+        for term in self.terms.values_mut() {
+            let leader = term.leader;
+            (term.votes).retain(|voter, candidate| {
+                voter.0 != node.0 || voter != candidate || leader == Some(*voter)
+            });
+        }
+    }
+
     fn store_vote(&mut self, me: Key, stored: Ballot) -> Guarded {
         let it = self.replicas.get_mut(&me).expect("it is open");
         it.stored = it.stored.max(stored);

@@ -1,6 +1,7 @@
 //! How a node becomes a member of its cluster, stays one, and leaves.
 //!
 //! * `join`: a node with an empty directory learns the id of the cluster
+//! * `peers_mark`: the first node of a grown cluster founds no second one
 //! * `copies`: a node checks that its directory is no copy of a running one
 //! * `returning`: a broker with replicas checks that the quorum is still its own
 //! * `broker`: registration, heartbeats and controlled shutdown
@@ -13,6 +14,7 @@
 
 pub(crate) mod copies;
 pub(crate) mod join;
+pub(crate) mod peers_mark;
 pub(crate) mod returning;
 
 pub(crate) mod broker;
