@@ -240,11 +240,12 @@ impl Replica {
 
     /// Whether this log may end with batches that the leader never had. A leader that has deleted
     /// these offsets agrees with any older epoch. Nobody would read such batches, but their
-    /// sequence numbers and open transactions would stay.
+    /// sequence numbers and open transactions would stay. The follower's high watermark proves
+    /// nothing, because an unclean election may have replaced committed batches.
     fn has_unchecked_end(&self, leader: LeaderOffsets) -> bool {
         self.agreed.is_none()
             && self.log_end.position() == leader.log_start
-            && self.high_watermark < self.log_end
+            && !self.is_empty()
             && self.last_epoch() != Some(self.leader_epoch)
             && !mutant!("OWN-18ec8")
     }
