@@ -84,7 +84,7 @@ pub struct Register {
     members: Option<Members>,
     /// The last epoch that began with a loss, and the end of all offsets that were lost.
     loss: Option<(i32, i64)>,
-    /// The batches that were committed before a loss.
+    /// The batches that were committed before a loss, or by a replaced leader that did not know of it.
     given_up: Vec<(i64, Batch)>,
     /// The bucket has the records before this offset, so no replica needs them.
     pub(crate) tiered_end: i64,
@@ -359,6 +359,7 @@ impl Register {
             Seen::Truncated { to, .. } => self.truncates(node, to.0, terms, judge),
             Seen::HighWatermark { high_watermark, .. } => {
                 lost = self.commits_in_vain(node, high_watermark.0, terms);
+                self.gives_up_late_commits(node, high_watermark.0);
                 self.advances(node, high_watermark.0, terms, judge)
             }
             Seen::Assigned {
@@ -540,6 +541,16 @@ impl Register {
         let (from, _) = fresh.find(|(base, it)| !self.copies[&successor].has(**base, **it))?;
         self.loss = Some((epoch, self.loss.map_or(to, |(_, end)| end.max(to))));
         Some(*from..to)
+    }
+
+    /// What a leader from before a loss commits does not count. But it stores its high watermark, so it
+    /// serves and uploads those batches if another unclean election chooses it.
+    fn gives_up_late_commits(&mut self, node: BrokerId, to: i64) {
+        let copy = &self.copies[&node];
+        if (copy.leads.zip(self.loss)).is_some_and(|(epoch, (loss_epoch, _))| epoch < loss_epoch) {
+            let late = copy.batches.range(copy.high_watermark.min(to)..to);
+            self.given_up.extend(late.map(|(base, it)| (*base, *it)));
+        }
     }
 
     fn advances(&mut self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {

@@ -170,6 +170,17 @@ fn a_loss_excuses_candidates_only_at_the_lost_offsets() {
 }
 
 #[test]
+fn a_replaced_leader_that_is_elected_again_regains_only_what_it_has_committed() {
+    let mut run = Run::new();
+    (run.terms.may_lose_committed, run.terms.copies_min) = (true, 1);
+    run.isr(1, &[3]).leads(3, 1);
+    run.commits(1, 2).stores(1, 2, 0);
+    assert_eq!(run.register.committed_end(), 0);
+    run.isr(2, &[1]).leads(1, 2).register.regains_by_upload(3);
+    assert_eq!((run.register.committed_end(), run.verdict()), (2, None));
+}
+
+#[test]
 fn a_log_start_from_before_newer_records_keeps_a_replica_out_of_the_isr() {
     let starts_at = |offset| Seen::LogStart {
         partition: AT,
