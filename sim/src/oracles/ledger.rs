@@ -55,8 +55,8 @@ pub struct Ledger {
     attempted_at_loss: BTreeMap<TopicPartition, Vec<u32>>,
     /// Records that were first sent after the last loss, and committed at lost offsets.
     reused: BTreeMap<TopicPartition, BTreeMap<i64, Stamp>>,
-    /// Offsets of records that the broker reported as damaged. Their batches can be sent and
-    /// appended again.
+    /// Offsets of records that the broker reported as damaged, or whose producers it may have forgotten.
+    /// Their batches can be sent and appended again.
     damaged: BTreeMap<TopicPartition, Vec<Range<i64>>>,
     /// The first offset that a damaged leader without a successor has appended.
     repeats_from: BTreeMap<TopicPartition, i64>,
@@ -83,6 +83,11 @@ impl Ledger {
     /// The broker reported the records at these offsets as damaged.
     pub fn damaged(&mut self, at: TopicPartition, offsets: Range<i64>) {
         self.damaged.entry(at).or_default().push(offsets);
+    }
+
+    /// Whether a leader may have lost the producer's state of the batch at this offset.
+    pub(crate) fn may_forget(&self, at: &TopicPartition, offset: i64) -> bool {
+        holds(&self.damaged, at, offset)
     }
 
     /// A damaged leader without a successor has appended at this offset.

@@ -499,6 +499,14 @@ async fn until_acknowledged(
                 // The same is true for all batches in the log. After a restart these can be others.
                 let is_gone = |offset| client.history.may_be_deleted(at, offset);
                 let forgets = forgets || sent.offset.is_some_and(is_gone);
+                // After an unclean election, a leader takes its producers from the bucket. That does not
+                // know a predecessor that was deleted before its upload, although no record counts as lost.
+                let predecessor = recent.iter().take(which).next_back();
+                let is_forgotten = |offset| client.history.lock().ledger.may_forget(&at, offset);
+                let forgets = forgets
+                    || predecessor
+                        .and_then(|it| it.offset)
+                        .is_some_and(is_forgotten);
                 let invariant = match error {
                     ErrorCode::UNKNOWN_PRODUCER_ID => "P7",
                     ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::INVALID_PRODUCER_EPOCH
