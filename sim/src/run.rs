@@ -16,6 +16,7 @@ use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
 use crate::oracles::bucket::Tiers;
+use crate::oracles::bucket_work::BucketWork;
 use crate::oracles::elections::deposed_max;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
 use crate::panics::{self, Uncaught};
@@ -317,9 +318,11 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
         )?;
         await_deletions(world, &site, "V21", files::outdated_segments)?;
     }
-    if scenario.bucket.is_some() {
-        await_deletions(world, &site, "O8", |_, site| {
-            site.history.lock().bucket_backlog()
+    if let Some(bucket) = &scenario.bucket {
+        let mut work = BucketWork::new(bucket.latency_ms);
+        await_none(world, &site, "O8", |_, site| {
+            let mut inner = site.history.lock();
+            (inner.bucket_backlog(), RECOVERY_MS + work.time_ms(&inner))
         })?;
         if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
             await_deletions(world, &site, "O13", |world, site| {
@@ -350,16 +353,28 @@ fn await_deletions(
     invariant: &'static str,
     find: fn(&World, &Site) -> Vec<String>,
 ) -> Result<(), Failure> {
-    let until = world.now_ns() + RECOVERY_MS * MS;
-    let mut left = find(world, site);
-    while !left.is_empty() && world.now_ns() < until {
+    await_none(world, site, invariant, |world, site| {
+        (find(world, site), RECOVERY_MS)
+    })
+}
+
+/// The same, but `find` also returns how many milliseconds the whole wait may take.
+fn await_none(
+    world: &mut World,
+    site: &Site,
+    invariant: &'static str,
+    mut find: impl FnMut(&World, &Site) -> (Vec<String>, u64),
+) -> Result<(), Failure> {
+    let since = world.now_ns();
+    let (mut left, mut bound_ms) = find(world, site);
+    while !left.is_empty() && world.now_ns() < since + bound_ms * MS {
         turn(world, &site.history, 200, |_| false)?;
-        left = find(world, site);
+        (left, bound_ms) = find(world, site);
     }
     liveness::judge(
         invariant,
         &left,
-        RECOVERY_MS,
+        bound_ms,
         &[],
         &mut site.history.lock().judge,
     );

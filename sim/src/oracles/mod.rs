@@ -14,6 +14,7 @@ pub mod access;
 pub(crate) mod accounts;
 pub mod admin;
 pub mod bucket;
+pub(crate) mod bucket_work;
 pub mod catalog;
 mod custody;
 pub(crate) mod diskless;
