@@ -213,6 +213,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
             } else {
                 1 << 20
             },
+            believes_clock: scenario.last_jump_ms != 0,
             journal_bytes: cluster.journal_bytes,
             journal_bytes_max: cluster.journal_bytes_max,
             segment_bytes_max: cluster.segment_bytes_max,

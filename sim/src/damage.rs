@@ -166,7 +166,7 @@ impl Damage {
             (_, Some(dir), Some(file)) => (dir, file),
             (_, Some(file), _) if is_harmless(file, harm.kind) => return,
             // A file without a name cannot be opened any more.
-            (None, _, _) | (_, Some("disk-reserve"), _) => return,
+            (None, _, _) | (_, Some("disk-reserve" | "clock"), _) => return,
             (_, Some(file), _) if file.starts_with(storage::names::COMMITTED_ENDS) => return,
             _ => {
                 self.whole.any = true;

@@ -19,6 +19,9 @@ tests:
       - {series: 'process_start_time_seconds{job="ottla", instance="1"}', values: 0x10}
       - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla", instance="1"}', values: 1x10}
       - {series: ottla_log_dir_full, values: 1x10}
+      - {series: ottla_log_dir_unusable, values: 1x10}
+      - {series: ottla_log_dir_slow, values: 1x10}
+      - {series: ottla_clock_jump_seconds, values: 3600x10}
       - {series: ottla_journal_failing, values: 1x10}
       - {series: ottla_journal_slow, values: 1x10}
       - {series: ottla_journal_held_logs, values: 1x10}
@@ -30,6 +33,7 @@ tests:
       - {series: ottla_scrape_complete, values: 0x10}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="UncleanLeaderElection", alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname=~"DiskUnusable|DiskSlow|ClockJumped", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 3}]}
       - {expr: 'count(ALERTS{alertname="DiskFull", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname=~"JournalFails|JournalIsSlow|JournalInDoubt|JournalHoldsLogs", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 4}]}
       - {expr: 'count(ALERTS{alertname="OfflineLogDirectoryCount", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}

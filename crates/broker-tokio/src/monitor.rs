@@ -10,6 +10,7 @@ use env::watch;
 use env_tokio::TokioEnv;
 use futures_util::future::BoxFuture;
 use metadata::Image;
+use metadata::findings::{DirTrouble, DiskReport};
 use protocol::describe_quorum_response::PartitionData;
 use types::BrokerId;
 
@@ -27,6 +28,9 @@ pub trait Monitor: Send + Sync {
     fn has_lost_session(&self) -> bool;
     fn is_isolated(&self) -> bool;
     fn is_withdrawn(&self) -> bool;
+    fn are_logs_open(&self) -> watch::Receiver<bool>;
+    fn disk_troubles(&self) -> Vec<DirTrouble>;
+    fn disk_report(&self) -> BoxFuture<'_, DiskReport>;
     fn is_visible_to(&self, address: IpAddr, groups: &[GroupLag]) -> bool;
     fn is_alive(&self) -> BoxFuture<'_, bool>;
     fn sample(&self) -> BoxFuture<'_, Sample>;
@@ -83,6 +87,18 @@ impl Monitor for Generic<TokioEnv> {
 
     fn is_withdrawn(&self) -> bool {
         Generic::is_withdrawn(self)
+    }
+
+    fn are_logs_open(&self) -> watch::Receiver<bool> {
+        Generic::are_logs_open(self)
+    }
+
+    fn disk_troubles(&self) -> Vec<DirTrouble> {
+        Generic::disk_troubles(self)
+    }
+
+    fn disk_report(&self) -> BoxFuture<'_, DiskReport> {
+        Box::pin(Generic::disk_report(self))
     }
 
     fn is_visible_to(&self, address: IpAddr, groups: &[GroupLag]) -> bool {

@@ -81,9 +81,10 @@ pub struct Limits {
     pub fetch_sessions_max: usize,
     /// Bytes a batch may unpack to (`max.decompressed.message.bytes`).
     pub decompressed_bytes_max: usize,
-    /// Disk space that is kept back and given up when the disk is full: then produce is refused and everything
-    /// else goes on in it (`ottla.disk.reserve.bytes`).
+    /// Disk space that is kept for offset commits and deletions on a full disk (`ottla.disk.reserve.bytes`).
     pub disk_reserve_bytes: u64,
+    /// Whether a jump of the wall clock counts as time that has passed. Simulations let offsets expire in this way.
+    pub believes_clock: bool,
     /// The size of the journal in each log directory, or zero for none (`ottla.disk.journal.bytes`).
     pub journal_bytes: u64,
     /// How far it grows with many busy logs (`ottla.disk.journal.max.bytes`).
@@ -119,6 +120,7 @@ impl Default for Limits {
             fetch_sessions_max: 1000,
             decompressed_bytes_max: 128 * 1024 * 1024,
             disk_reserve_bytes: 64 * 1024 * 1024,
+            believes_clock: false,
             journal_bytes: 128 * 1024 * 1024,
             journal_bytes_max: 1024 * 1024 * 1024,
             segment_bytes_max: u32::MAX,

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use admin::cluster::disks::add_reports;
 use admin::cluster::health::{self, Health};
 use admin::cluster::nodes::{self, NodeRow};
 use broker_tokio::Monitor;
 use client::admin::{ClusterDescription, Quorum};
 use client::{Node, Partition, Topic};
+use metadata::findings::DiskReport;
 use metadata::{BrokerRegistration, Image, PartitionRegistration, TopicImage};
 use types::ErrorCode;
 
@@ -20,6 +22,8 @@ pub struct Overview {
     damaged: Vec<(i32, String)>,
     /// The log directories of this node that have kept committed records.
     kept: Vec<(i32, String)>,
+    /// The same for its disks.
+    disks: (i32, DiskReport),
 }
 
 impl Overview {
@@ -41,6 +45,7 @@ impl Overview {
             .into_iter()
             .filter(|it| it.has_kept_records);
         let kept = Vec::from_iter(dirs.map(|it| (me, it.path.display().to_string())));
+        let disks = (me, monitor.disk_report().await);
         let image = monitor.image();
         let cluster = ClusterDescription {
             cluster_id: Some(image.cluster_id().to_string()),
@@ -54,7 +59,9 @@ impl Overview {
                 quorum.as_ref(),
                 &damaged,
                 &kept,
+                &disks,
             ),
+            disks,
             damaged,
             kept,
             quorum,
@@ -72,6 +79,7 @@ impl Overview {
             self.quorum.as_ref(),
             &self.damaged,
             &self.kept,
+            &self.disks,
         )
     }
 
@@ -89,6 +97,7 @@ fn judge(
     quorum: Option<&Quorum>,
     damaged: &[(i32, String)],
     kept: &[(i32, String)],
+    disks: &(i32, DiskReport),
 ) -> Health {
     let min_isr = |it: &&TopicImage| (it.name.clone(), it.config.min_insync_replicas as usize);
     let min_isr = topics.iter().map(min_isr).collect();
@@ -96,6 +105,7 @@ fn judge(
     let mut health = health::judge(cluster, &topics, &min_isr, quorum);
     health::add_damage(&mut health, &topics, damaged);
     health::add_kept_records(&mut health, kept);
+    add_reports(&mut health, &topics, &min_isr, std::slice::from_ref(disks));
     health
 }
 

@@ -40,6 +40,7 @@ pub struct GroupCoordinator {
     /// The highest state epoch of the share groups whose deletion is still in the log.
     pub(crate) deleted_state_epoch: i32,
     replayed: u64,
+    pub(crate) clock_lead_ms: i64,
 }
 
 impl PartialEq for GroupCoordinator {
@@ -86,6 +87,7 @@ impl GroupCoordinator {
             pending: PendingOffsets::default(),
             deleted_state_epoch: 0,
             replayed: 0,
+            clock_lead_ms: 0,
         }
     }
 
@@ -95,6 +97,11 @@ impl GroupCoordinator {
             self.config.follow(&image);
             self.image = image;
         }
+    }
+
+    /// Offsets expire so much later than the wall clock says, because it has jumped ahead.
+    pub fn set_clock_lead(&mut self, ms: i64) {
+        self.clock_lead_ms = ms;
     }
 
     /// The settings and the metadata that the next decision uses.

@@ -154,8 +154,9 @@ impl GroupCoordinator {
     }
 
     fn is_expired(&self, offset: &OffsetAndMetadata, since: &UnusedSince, now: Now) -> bool {
+        let now_ms = now.wall.0.saturating_sub(self.clock_lead_ms);
         if offset.expire_timestamp != TimestampMs::NONE {
-            return now.wall.0 >= offset.expire_timestamp.0;
+            return now_ms >= offset.expire_timestamp.0;
         }
         let since = match since {
             UnusedSince::Never => return false,
@@ -163,7 +164,7 @@ impl GroupCoordinator {
             UnusedSince::Moment(moment) => *moment,
             UnusedSince::CommitOr(moment) => offset.commit_timestamp.max(*moment),
         };
-        now.wall.0.saturating_sub(since.0) >= self.config.offsets_retention_ms
+        now_ms.saturating_sub(since.0) >= self.config.offsets_retention_ms
     }
 
     /// Only for planted bugs: uses only the time of the commits.

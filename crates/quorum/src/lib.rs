@@ -53,6 +53,7 @@ mod checkpoint;
 mod controller;
 mod history;
 mod replay;
+mod room;
 mod sample;
 mod snapshot;
 
@@ -356,7 +357,11 @@ impl<E: Env> QuorumTask<E> {
             let is_full = |log: &MetadataLog<E>| log.replica.is_leader() && !log.store.has_room();
             // Sessions run out meanwhile, and most heartbeats write nothing.
             let is_heartbeat = matches!(request, Request::BrokerHeartbeat(_));
-            if self.quorum.log.as_ref().is_none_or(is_full) && !is_heartbeat {
+            let pressure = self.quorum.logs.placement().dirs()[0].space.pressure();
+            let is_withheld = pressure == storage::Pressure::Exhausted
+                && self.controller.core().is_some()
+                && room::only_adds(&request);
+            if is_withheld || (self.quorum.log.as_ref().is_none_or(is_full) && !is_heartbeat) {
                 // The caller may have gone.
                 let _ = reply.send(Err(ErrorCode::KAFKA_STORAGE_ERROR));
             } else {
@@ -553,6 +558,7 @@ impl<E: Env> Quorum<E> {
         let (env, jobs, replica) = (&self.env, &mut self.jobs, &log.replica);
         let mut next_snapshot = None;
         if let Some(files) = log.store.log() {
+            room::keep_log_short(files, &mut self.snapshots);
             self.replay
                 .start(env, files, replica.high_watermark(), self.generation, jobs);
             let image = &self.replay.image;

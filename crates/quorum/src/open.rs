@@ -35,7 +35,7 @@ use crate::QuorumSettings;
 const LOGGER: &str = "ottla_broker::quorum::open";
 
 /// Segments are deleted as a whole, when snapshots contain their records.
-const SEGMENT_BYTES: u32 = 32 << 20;
+pub(crate) const SEGMENT_BYTES: u32 = 32 << 20;
 
 /// What a node finds when it starts.
 pub struct Found<E: Env> {

@@ -125,6 +125,13 @@ impl Snapshots {
         self.bytes > 0
     }
 
+    /// Makes a snapshot due if so many bytes of records came after the last.
+    pub fn make_due_from(&mut self, bytes: i64) {
+        if self.bytes >= bytes {
+            self.make_due();
+        }
+    }
+
     /// More records were applied to the image.
     pub fn applied(&mut self, now: Mono, bytes: usize, last: &BatchHeader) {
         if self.bytes == 0 {

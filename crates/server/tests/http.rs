@@ -320,3 +320,28 @@ fn a_move_is_no_fault_and_either_tool_removes_the_throttle_of_the_other() {
         std::thread::sleep(Duration::from_millis(100));
     }
 }
+
+/// The exit code of `ottla cluster health`, if its output has `text`.
+fn health_with(node: &Node, text: &str) -> Option<i32> {
+    let ran = node.ask(&["cluster", "health"]);
+    ran.stdout.contains(text).then_some(ran.code)
+}
+
+#[test]
+fn probes_and_health_name_a_full_disk_and_the_advice_for_a_tiny_one_helps() {
+    let reserve = |bytes: u64| {
+        move |command: &mut std::process::Command| {
+            command.arg(format!("-Xottla.disk.reserve.bytes={bytes}"));
+        }
+    };
+    let node = Node::start_with(reserve(0));
+    node.ask(&["topic", "create", "orders"]).expect(0);
+    node.ask_with(&["produce", "orders"], b"one\n").expect(0);
+    let node = Node::start_in(node.stop().1, reserve(1 << 60));
+    assert_eq!(health_with(&node, "the disk is full"), Some(1));
+    assert_eq!(send(&node, "GET /healthz/cluster HTTP/1.0\r\n\r\n").0, 503);
+    get(&node, "/readyz");
+    let node = Node::start_in(node.stop().1, reserve(0));
+    assert_eq!(health_with(&node, "the disk is full"), None);
+    node.ask_with(&["produce", "orders"], b"two\n").expect(0);
+}

@@ -38,6 +38,8 @@ pub enum ShardMessage<D: env::Disk> {
     Produce(Vec<Produce>),
     /// A batch for this partition was refused, because its disk is full.
     RefusedForRoom(TopicPartition),
+    /// A disk is full, or its logs have preallocated too much.
+    MakeRoom,
     /// The answer of a transaction coordinator.
     Verified(Box<Verification>, Result<(), ErrorCode>),
     Markers(Vec<WriteMarker>),

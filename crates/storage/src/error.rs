@@ -38,6 +38,16 @@ impl StorageError {
         matches!(self, StorageError::Io { source, .. } if crate::write::job::is_full(source))
     }
 
+    /// Whether nothing was tried, because the rest of a full disk is kept for deletions.
+    #[must_use]
+    pub fn is_withheld(&self) -> bool {
+        matches!(self, StorageError::Io { source, .. } if source.get_ref().is_some_and(|it| it.is::<Withheld>()))
+    }
+
+    pub(crate) fn withheld(path: &Path) -> StorageError {
+        StorageError::io(path)(io::Error::new(io::ErrorKind::StorageFull, Withheld))
+    }
+
     /// Whether the process lacks file descriptors or memory, so that a later try can succeed.
     #[must_use]
     pub fn is_starved(&self) -> bool {
@@ -57,6 +67,10 @@ impl StorageError {
         }
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("the disk is full, and the rest of its reserve is kept for deletions")]
+struct Withheld;
 
 /// Why an append was refused. The log did not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

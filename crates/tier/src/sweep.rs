@@ -218,9 +218,10 @@ impl<E: Env> Sweep<'_, E> {
             .objects
             .snapshot_retention_ms;
         let (now, wall) = (clock.mono(), clock.wall());
+        let wall_ms = (wall.0).saturating_sub(self.keeper.controller.clock_lead_ms(kept_ms));
         // The clock of its writer can have been far ahead.
         let is_old = |it: &SnapshotKey| {
-            wall.0.saturating_sub(it.written_at.0) >= kept_ms
+            wall_ms.saturating_sub(it.written_at.0) >= kept_ms
                 || now >= first_seen[it].after_ms(kept_ms)
         };
         // The newest of the old ones stays, because it was the state when the kept time began.

@@ -41,6 +41,7 @@ pub struct TransactionCoordinator {
     pub(crate) config: TransactionConfig,
     pub(crate) load: u64,
     transactions: BTreeMap<Str, Transaction>,
+    clock_lead_ms: i64,
 }
 
 impl TransactionCoordinator {
@@ -51,7 +52,13 @@ impl TransactionCoordinator {
             config,
             load,
             transactions: BTreeMap::new(),
+            clock_lead_ms: 0,
         }
+    }
+
+    /// Ids expire so much later than the wall clock says, because it has jumped ahead.
+    pub fn set_clock_lead(&mut self, ms: i64) {
+        self.clock_lead_ms = ms;
     }
 
     #[must_use]
@@ -72,7 +79,8 @@ impl TransactionCoordinator {
             .by_ref()
             .take(knob!("transactional ids examined in a tick": EXAMINED_MAX))
         {
-            let idle_ms = now.wall.0.saturating_sub(txn.updated.0);
+            let idle_ms =
+                (now.wall.0.saturating_sub(self.clock_lead_ms)).saturating_sub(txn.updated.0);
             if txn.state.is_idle() && idle_ms >= self.config.id_expiration_ms {
                 sometimes!(Rare: "a transactional id expires");
                 out.record(Record {

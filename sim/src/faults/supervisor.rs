@@ -237,6 +237,7 @@ impl Site {
     pub fn jump_wall(&self, world: &mut World, server: &Server, by_ms: i64) {
         self.history.broker_wall(world.wall_ms(server.machine));
         world.jump_wall_clock(server.machine, by_ms);
+        (self.history.lock().clock_jumps).add(server.machine, world.now_ns(), by_ms);
         self.history.broker_wall(world.wall_ms(server.machine));
     }
 

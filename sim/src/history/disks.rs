@@ -58,7 +58,10 @@ fn concerns(path: &str, topic: &str, index: i32) -> bool {
     });
     match log {
         Some(log) if !path.contains("journal") => log == (topic, index),
-        _ => name != "disk-reserve" && !name.starts_with(storage::names::COMMITTED_ENDS),
+        _ => {
+            !matches!(name, "disk-reserve" | "clock")
+                && !name.starts_with(storage::names::COMMITTED_ENDS)
+        }
     }
 }
 

@@ -105,6 +105,7 @@ pub struct Inner {
     pub(crate) scenario: Option<Arc<crate::scenario::Scenario>>,
     /// The latest time that the wall clock of any node has shown.
     pub(crate) wall_ms_max: i64,
+    pub(crate) clock_jumps: crate::oracles::clock_jumps::ClockJumps,
     pub(crate) topics: BTreeMap<Uuid, TopicFacts>,
     by_name: BTreeMap<String, Uuid>,
     pub(crate) deleted_before: BTreeMap<TopicPartition, i64>,

@@ -270,7 +270,7 @@ pub const INVARIANTS: &[Invariant] = &[
     invariant("X11", "log-start-monotone",
         "The log start offset never goes back."),
     invariant("X13", "retention-within-limits",
-        "Retention deletes a segment only if it is older than retention.ms, or retention.bytes are left without it."),
+        "Retention deletes a segment only if it is older than retention.ms, even after a jump of the clock, or retention.bytes are left without it."),
     invariant("X14", "deletion-on-all-replicas",
         "DeleteRecords succeeds only when all in-sync replicas have moved their log start."),
     invariant("X15", "deleted-records-stay-gone",

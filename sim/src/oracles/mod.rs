@@ -16,6 +16,7 @@ pub mod admin;
 pub mod bucket;
 pub(crate) mod bucket_work;
 pub mod catalog;
+pub(crate) mod clock_jumps;
 mod custody;
 pub(crate) mod diskless;
 pub mod elections;

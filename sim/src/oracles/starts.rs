@@ -108,7 +108,9 @@ impl Inner {
             let Some((first, later)) = chunks.split_first() else {
                 continue;
             };
-            let age_ms = wall_ms.saturating_sub(first.newest.0) - OVERDUE_MS;
+            let age_ms = wall_ms.saturating_sub(first.newest.0)
+                - OVERDUE_MS
+                - self.clock_jumps.delay_ms_max();
             let bytes: u64 = later.iter().map(|it| it.bytes).sum();
             if limits.ms.is_some_and(|ms| age_ms > ms) || limits.bytes.is_some_and(|it| bytes >= it)
             {

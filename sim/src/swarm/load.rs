@@ -11,7 +11,7 @@ use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Admin, Consumer, Group, Operation, Operator, Producer, Scenario, Sending};
 use crate::workloads::table::add_table;
 
-/// Offsets expire so soon that a clock jump is enough.
+/// Offsets expire so soon that a clock jump is enough. With a last jump, the nodes believe their clocks.
 pub(super) fn expire_offsets(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // Expired groups are deleted, and their generations start again.
     scenario.teams.clear();

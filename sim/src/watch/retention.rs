@@ -23,9 +23,13 @@ use crate::scenario::node_id;
 /// So long after its time a segment counts as overdue. Any earlier, runs would often wait for the next check.
 const OVERDUE_MS: i64 = 10_000;
 
-/// The highest log start that any replica has reported. Followers copy it.
 #[derive(Default)]
-pub(super) struct Starts(BTreeMap<TopicPartition, i64>);
+pub(super) struct Starts {
+    /// The highest log start that any replica has reported. Followers copy it.
+    highest: BTreeMap<TopicPartition, i64>,
+    /// When each log was last opened. Its process has seen all later jumps of the clock.
+    opened_ns: BTreeMap<(NodeId, TopicPartition), u64>,
+}
 
 #[derive(Debug)]
 struct Segment {
@@ -55,7 +59,10 @@ impl Starts {
         else {
             return;
         };
-        let known = self.0.entry(at).or_default();
+        if matches!(event.seen, Seen::LogOpened { .. }) {
+            self.opened_ns.insert((event.node, at), world.now_ns());
+        }
+        let known = self.highest.entry(at).or_default();
         let from = std::mem::replace(known, log_start.0.max(*known));
         if log_start.0 <= from
             || !matches!(event.seen, Seen::LogStart { .. })
@@ -68,10 +75,19 @@ impl Starts {
         };
         let (end, wall_ms) = {
             let inner = history.lock();
-            (
-                inner.log_end(node_id(event.node.index()), at),
-                inner.wall_ms_max.max(world.wall_ms(event.node)),
-            )
+            // A jump counts for `retention.ms`, on a clock that can be fast.
+            let counted_ns = (log.age_ms_max.unwrap_or(0) as u64).saturating_mul(500_000);
+            let opened_ns = self.opened_ns.get(&(event.node, at)).copied();
+            let since_ns = world
+                .now_ns()
+                .saturating_sub(counted_ns)
+                .max(opened_ns.unwrap_or(u64::MAX));
+            let believes_clock = (inner.scenario.as_ref()).is_some_and(|it| it.last_jump_ms != 0);
+            let wall_ms = match inner.clock_jumps.lead_ms_min(event.node, since_ns) {
+                lead_ms @ 1.. if !believes_clock => world.wall_ms(event.node) - lead_ms,
+                _ => inner.wall_ms_max.max(world.wall_ms(event.node)),
+            };
+            (inner.log_end(node_id(event.node.index()), at), wall_ms)
         };
         // The size includes records that have not reached the files.
         let is_written = log.segments.last().map(|it| it.next) == end;
@@ -114,7 +130,8 @@ pub(crate) fn overdue_segments(world: &World, site: &Site) -> Vec<String> {
             let Segment {
                 next, timestamp, ..
             } = log.segments[first];
-            let age_ms = world.wall_ms(server.machine).saturating_sub(timestamp) - OVERDUE_MS;
+            let late_ms = OVERDUE_MS + history.lock().clock_jumps.delay_ms_max();
+            let age_ms = world.wall_ms(server.machine).saturating_sub(timestamp) - late_ms;
             let is_old = timestamp >= 0 && log.age_ms_max.is_some_and(|ms| age_ms > ms);
             // For the same reason, one segment too many passes.
             let is_surplus = log

@@ -6,9 +6,7 @@ use std::time::Duration;
 use client::admin::{ClusterDescription, Quorum, Resource};
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
-use metadata::findings::{
-    DAMAGED_REPLICAS, FULL_LOG_DIRS, JOURNAL_TROUBLES, KEPT_RECORDS, OPEN_LISTENERS,
-};
+use metadata::findings::{DAMAGED_REPLICAS, DISKS, JOURNAL_TROUBLES, KEPT_RECORDS, OPEN_LISTENERS};
 use protocol::Str;
 
 use super::{MIN_ISR, STALE, START_VOTERS, if_answered};
@@ -77,7 +75,7 @@ pub async fn ask_brokers(
     let brokers: Vec<_> = running.map(|(node, _)| Resource::broker(node.id)).collect();
     let keys = [
         OPEN_LISTENERS,
-        FULL_LOG_DIRS,
+        DISKS,
         DAMAGED_REPLICAS,
         KEPT_RECORDS,
         JOURNAL_TROUBLES,
@@ -98,7 +96,7 @@ pub async fn ask_brokers(
         }
         for entry in entries.into_iter().flatten() {
             // A value in JSON is one item.
-            let ends_item = |it| it == ',' && entry.name != JOURNAL_TROUBLES;
+            let ends_item = |it| it == ',' && ![JOURNAL_TROUBLES, DISKS].contains(&&*entry.name);
             let list = entry
                 .value
                 .iter()
@@ -119,7 +117,7 @@ pub fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32, String
             && let Some(partition) = number.parse().ok().and_then(|it| topic.partitions.get(&it))
         {
             replicas.push(format!("{}-{number} on node {node}", topic.name));
-            is_unreadable |= partition.isr == [*node];
+            is_unreadable |= partition.isr.iter().all(|it| it == node);
         }
     }
     let (severity, what, next) = match is_unreadable {

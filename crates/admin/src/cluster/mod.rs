@@ -1,5 +1,6 @@
 //! What the nodes of a cluster report about it.
 
+pub mod disks;
 pub mod findings;
 pub mod health;
 pub mod journals;

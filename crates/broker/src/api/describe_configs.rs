@@ -41,10 +41,10 @@ pub(crate) async fn handle<E: Env>(
     });
     let bytes = call.context.image().described_bytes(&request);
     call.reserve_answer(bytes).await;
-    let damaged = match request.resources.iter().any(wants_damaged) {
-        true => Some(findings::find_damaged(call.context).await),
-        false => None,
-    };
+    let brokers = request.resources.iter().filter(|it| is_broker(it));
+    let keys = Vec::from_iter(brokers.flat_map(|it| it.configuration_keys.iter().flatten()));
+    let of_shards =
+        findings::ask_shards(call.context, |key| keys.iter().any(|it| *it == key)).await;
     let (context, entries) = (
         call.context.clone(),
         request.resources.len() * RESOURCE_KEYS,
@@ -54,8 +54,7 @@ pub(crate) async fn handle<E: Env>(
         for (asked, result) in request.resources.iter().zip(&mut response.results) {
             if is_broker(asked) && result.error_code == 0 {
                 let keys = asked.configuration_keys.iter().flatten();
-                let damaged = damaged.as_ref().filter(|_| wants_damaged(asked));
-                (result.configs).extend(findings::describe(&context, damaged, keys));
+                (result.configs).extend(findings::describe(&context, &of_shards, keys));
             }
             if asked.resource_type == ResourceType::Topic.number() && result.error_code == 0 {
                 let keys = asked.configuration_keys.as_deref().unwrap_or_default();
@@ -79,11 +78,6 @@ pub(crate) async fn handle<E: Env>(
 
 fn is_broker(resource: &DescribeConfigsResource) -> bool {
     resource.resource_type == ResourceType::Broker.number()
-}
-
-fn wants_damaged(resource: &DescribeConfigsResource) -> bool {
-    let mut keys = resource.configuration_keys.iter().flatten();
-    is_broker(resource) && keys.any(|it| it == findings::DAMAGED_REPLICAS)
 }
 
 /// Topics and groups have rules of their own. All other settings belong to the cluster.

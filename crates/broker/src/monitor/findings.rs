@@ -21,8 +21,8 @@ pub use super::bucket::{BucketStatus, DisklessStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
 
 pub use metadata::findings::{
-    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, FULL_LOG_DIRS, KEPT_RECORDS, OPEN_LISTENERS,
-    OVERRULED_SETTINGS, REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
+    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, DISKS, KEPT_RECORDS, OPEN_LISTENERS, OVERRULED_SETTINGS,
+    REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
 };
 
 /// The [`JournalUse`] of each log directory.
@@ -75,20 +75,30 @@ pub fn damaged(replicas: &[(TopicPartition, ReplicaSample)]) -> Vec<String> {
     items.take(DAMAGED_MAX).collect()
 }
 
-/// The value of [`DAMAGED_REPLICAS`]. It needs an answer of each shard, so a request asks for it at most once.
-pub(crate) async fn find_damaged<E: Env>(context: &Context<E>) -> Str {
-    let replicas = monitor::replicas(context).await;
-    damaged(&replicas.unwrap_or_default()).join(",").into()
+/// The findings that are asked for, and need an answer of each shard. A request asks for them only once.
+pub(crate) async fn ask_shards<E: Env>(
+    context: &Context<E>,
+    is_asked: impl Fn(&str) -> bool,
+) -> Vec<(&'static str, Str)> {
+    let mut found = Vec::new();
+    if is_asked(DAMAGED_REPLICAS) {
+        let replicas = monitor::replicas(context).await.unwrap_or_default();
+        found.push((DAMAGED_REPLICAS, damaged(&replicas).join(",").into()));
+    }
+    if is_asked(DISKS) {
+        let report = super::disks::report(context).await;
+        found.push((DISKS, json!(report).to_string().into()));
+    }
+    found
 }
 
 pub(crate) fn describe<'a, E: Env>(
     context: &Context<E>,
-    damaged: Option<&Str>,
+    of_shards: &[(&'static str, Str)],
     keys: impl Iterator<Item = &'a Str> + Clone,
 ) -> Vec<DescribeConfigsResourceResult> {
     let findings: [(_, fn(&Context<E>) -> String); _] = [
         (OPEN_LISTENERS, |it| open_listeners(it).join(",")),
-        (FULL_LOG_DIRS, |it| full_log_dirs(it).join(",")),
         (KEPT_RECORDS, |it| dirs_with_kept_records(it).join(",")),
         (JOURNALS, |it| json!(journals(it)).to_string()),
         (metadata::findings::JOURNAL_TROUBLES, journal_troubles),
@@ -105,10 +115,11 @@ pub(crate) fn describe<'a, E: Env>(
             json!(it.guard.quotas.throttled.list(now)).to_string()
         }),
     ];
-    let asked = (findings.into_iter()).filter(|(key, _)| keys.clone().any(|it| it == *key));
+    let is_asked = |key: &str| keys.clone().any(|it| it == key);
+    let asked = (findings.into_iter()).filter(|(key, _)| is_asked(key));
     let found = asked.map(|(key, find)| (key, Str::from(find(context))));
-    let damaged = damaged.map(|it| (DAMAGED_REPLICAS, it.clone()));
-    found.chain(damaged).map(entry).collect()
+    let of_shards = of_shards.iter().filter(|(key, _)| is_asked(key)).cloned();
+    found.chain(of_shards).map(entry).collect()
 }
 
 /// The finding of a topic, if it is among `keys` and the topic is tiered.
@@ -132,16 +143,6 @@ fn entry((key, value): (&'static str, Str)) -> DescribeConfigsResourceResult {
         read_only: true,
         ..Default::default()
     }
-}
-
-fn full_log_dirs<E: Env>(context: &Context<E>) -> Vec<String> {
-    let full = context
-        .shards
-        .logs
-        .placement()
-        .online()
-        .filter(|it| it.is_full());
-    full.map(|it| it.path.display().to_string()).collect()
 }
 
 /// The names of the kept directories have those of topics, which the user may lack the right to see.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `bucket` | the requests to the bucket, and the uploads that wait |
 //! | `counters` | what handlers count for each request |
+//! | `disks` | what is wrong with the disks, and the logs that are not open yet |
 //! | `lag` | how far groups are behind |
 //! | `leaders` | asks the leaders of partitions for offsets and timestamps |
 //! | `pushes` | the metrics that clients have sent |
@@ -18,6 +19,7 @@
 
 mod bucket;
 mod counters;
+pub(crate) mod disks;
 mod lag;
 mod leaders;
 mod pushes;
@@ -41,6 +43,7 @@ use futures_util::future::{FutureExt, join_all, join3};
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use group::{GroupSamples, SampleGroups};
 use metadata::Image;
+use metadata::findings::{DirTrouble, DiskReport, Trouble};
 use metadata::names::OFFSETS_TOPIC;
 use protocol::ApiKey;
 use protocol::describe_quorum_response::PartitionData;
@@ -95,6 +98,8 @@ pub struct Sample {
     pub groups_omitted: usize,
     pub quorum: Option<QuorumSample>,
     pub dirs: Vec<DirSample>,
+    /// How far the wall clock has jumped ahead within the last hour.
+    pub clock_lead_ms: i64,
     pub counts: Counts,
     pub pushes: Vec<Arc<Push>>,
     pub rejections: Vec<(&'static str, u64)>,
@@ -119,6 +124,8 @@ pub struct DirSample {
     pub is_full: bool,
     /// Whether it has committed records that their leader lacks.
     pub has_kept_records: bool,
+    pub trouble: Option<Trouble>,
+    pub preallocated_bytes: u64,
     pub free_bytes: Option<u64>,
     pub total_bytes: Option<u64>,
     pub journal: storage::journal::Sample,
@@ -196,6 +203,7 @@ impl<E: Env> Monitor<E> {
             replicas,
             quorum,
             dirs,
+            clock_lead_ms: disks::clock_lead_ms(context),
             counts: context.telemetry.counters.read(),
             pushes: context.telemetry.pushes.read(context.env.clock().mono()),
             rejections: context.telemetry.rejections.all().collect(),
@@ -223,6 +231,22 @@ impl<E: Env> Monitor<E> {
                 .map(|dir| self.dir(dir)),
         )
         .await
+    }
+
+    /// The log directories whose disks have a trouble.
+    #[must_use]
+    pub fn disk_troubles(&self) -> Vec<DirTrouble> {
+        disks::troubles(&self.context)
+    }
+
+    pub async fn disk_report(&self) -> DiskReport {
+        disks::report(&self.context).await
+    }
+
+    /// Becomes true when the node has tried to open each log that it had at its start.
+    #[must_use]
+    pub fn are_logs_open(&self) -> watch::Receiver<bool> {
+        self.context.telemetry.are_logs_open.clone()
     }
 
     /// The quorum as the active controller sees it.
@@ -322,6 +346,8 @@ impl<E: Env> Monitor<E> {
             is_online: dir.is_online(),
             is_full: dir.is_full(),
             has_kept_records: self.context.shards.logs.kept.are_in(path),
+            trouble: disks::trouble(dir),
+            preallocated_bytes: dir.space.preallocated_bytes(),
             free_bytes,
             total_bytes,
             journal: self.context.shards.logs.journal_sample(dir),

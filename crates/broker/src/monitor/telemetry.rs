@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use env::watch;
 use shard::flight::FlightRecorder;
 
 use super::counters::Counters;
@@ -19,11 +20,17 @@ pub(crate) struct Telemetry {
     pub tracer: OnceLock<Arc<dyn Tracer>>,
     pub flight_recorder: Option<FlightRecorder>,
     pub surplus_reports: SurplusReports,
+    /// Whether the node has tried to open each log that it had at its start.
+    pub are_logs_open: watch::Receiver<bool>,
+    pub logs_opened: watch::Sender<bool>,
 }
 
 impl Telemetry {
-    pub fn new(flight_recorder: Option<FlightRecorder>) -> Telemetry {
+    pub fn new(flight_recorder: Option<FlightRecorder>, is_broker: bool) -> Telemetry {
+        let (logs_opened, are_logs_open) = watch::channel(!is_broker);
         Telemetry {
+            are_logs_open,
+            logs_opened,
             rejections: Arc::new(Rejections::new()),
             counters: Counters::default(),
             pushes: Pushes::default(),

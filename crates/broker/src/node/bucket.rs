@@ -68,6 +68,7 @@ impl BucketTasks {
         let controller = Box::new(ThisController {
             changes: tokio::sync::Mutex::new(cluster.applied.clone()),
             cluster: cluster.clone(),
+            logs: context.shards.logs.clone(),
         });
         let keeper = Arc::new(Keeper::new(env, cache.bucket.clone(), controller));
         let (running, node) = (keeper.clone(), context.config.node_id);
@@ -122,11 +123,16 @@ impl BucketTasks {
 }
 
 struct ThisController<E: Env> {
+    logs: storage::Logs<E::Disk>,
     cluster: Arc<ClusterView<E>>,
     changes: tokio::sync::Mutex<watch::Receiver<Arc<Image>>>,
 }
 
 impl<E: Env> Controller for ThisController<E> {
+    fn clock_lead_ms(&self, limit_ms: i64) -> i64 {
+        (self.logs.clock_jumps()).lead_ms(self.cluster.env.clock(), limit_ms)
+    }
+
     fn image(&self) -> Option<Arc<Image>> {
         let is_active = self.cluster.controller.quorum.status.borrow().is_active;
         is_active.then(|| self.cluster.applied.borrow().clone())

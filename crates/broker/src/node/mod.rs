@@ -4,6 +4,7 @@
 //! connections, and then its logs.
 
 mod bucket;
+mod clock_watch;
 mod disk_watch;
 pub(crate) mod observer;
 mod shards;

@@ -42,6 +42,7 @@ use crate::guard::{Guard, rejections};
 use crate::monitor::Monitor;
 use crate::monitor::telemetry::Telemetry;
 use crate::net::listener;
+use crate::node::clock_watch;
 use crate::node::disk_watch::DiskWatch;
 use crate::program::Process;
 
@@ -156,7 +157,8 @@ impl<E: Env> Node<E> {
             .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         let logs = log_dirs::open(&env, &config, &dir).await?;
         // First of all, because on a full disk the start needs the space of the reserve.
-        let disk = DiskWatch::open(&env, &logs, config.limits.disk_reserve_bytes).await;
+        let disk = DiskWatch::open(&env, &logs, &config.limits).await;
+        clock_watch::restore(&env, &logs, &config.limits).await;
 
         logs.load_committed_ends().await;
         logs.look_for_kept().await;
@@ -241,7 +243,7 @@ impl<E: Env> Node<E> {
         let quorum = env.spawner().spawn("quorum", quorum);
 
         let registration = (!is_broker && endpoint.is_some()).then_some(incarnation_id);
-        let telemetry = Telemetry::new(shards.flight_recorder.clone());
+        let telemetry = Telemetry::new(shards.flight_recorder.clone(), is_broker);
         let rejections = telemetry.rejections.clone();
         let guard = Guard::new(&config, dir.cluster_id(), registration, rejections);
         let cluster = ClusterView {
@@ -280,8 +282,10 @@ impl<E: Env> Node<E> {
             quorum,
         };
         let hangs = log_dirs::hangs::watch(context.log_dirs.clone());
-        node.tasks.spawn("disk-watch", async {
-            futures_util::future::join(disk.run(), hangs).await;
+        let clock = clock_watch::run(context.env.clone(), context.shards.logs.clone());
+        let watched = context.shards.clone();
+        node.tasks.spawn("disk-watch", async move {
+            futures_util::future::join3(disk.run(&watched), hangs, clock).await;
         });
         node.serve(listeners);
         node.keeper = bucket.map(|it| it.start(&context, &mut node.tasks));
@@ -353,8 +357,8 @@ impl<E: Env> Node<E> {
     }
 
     fn start_broker(&mut self, incarnation_id: Uuid, began: Mono, tally: Tally) {
-        let (opened, are_logs_open) = watch::channel(false);
         let context = self.context.clone();
+        let are_logs_open = context.telemetry.are_logs_open.clone();
         let lifecycle = Lifecycle {
             cluster: context.cluster.clone(),
             shards: context.shards.clone(),
@@ -387,9 +391,8 @@ impl<E: Env> Node<E> {
                     context.shards.queues.clone(),
                 )
                 .await;
-                opened.send_replace(true);
+                context.telemetry.logs_opened.send_replace(true);
             }
-            opened.closed().await;
         });
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use env::{
     Allocation, Clock, Disk, DiskEntry, Env, File, OpenMode, OpenOptions, SyncKind, WithDisk,
 };
+use futures_util::future::BoxFuture;
 use world::SimEnv;
 
 /// The error code `EMFILE`.
@@ -30,6 +31,12 @@ pub struct Descriptors {
     pub hung_dir: Mutex<Option<PathBuf>>,
     /// Syncs at or below this path fail.
     pub failing_dir: Mutex<Option<PathBuf>>,
+    /// Each sync at or below this path takes 300 ms.
+    pub slow_syncs_dir: Mutex<Option<PathBuf>>,
+    /// No file at or below this path can be opened for writing.
+    pub read_only_dir: Mutex<Option<PathBuf>>,
+    /// How many more files can be created, if that is limited.
+    pub free_inodes: Mutex<Option<usize>>,
     /// The page cache has zeros for the files at or below this path.
     pub stale_dir: Mutex<Option<PathBuf>>,
     /// Each read in this directory takes 300 ms.
@@ -54,6 +61,9 @@ impl Descriptors {
             late_file: Mutex::default(),
             hung_dir: Mutex::default(),
             failing_dir: Mutex::default(),
+            slow_syncs_dir: Mutex::default(),
+            read_only_dir: Mutex::default(),
+            free_inodes: Mutex::default(),
             stale_dir: Mutex::default(),
         })
     }
@@ -157,6 +167,28 @@ pub struct MachineFile {
 }
 
 impl MachineDisk {
+    /// Starts a call at once, unless inodes are limited. Then it takes one if it creates `path`, and
+    /// frees one if it deletes or replaces that file.
+    fn counting<T: Send + 'static>(
+        &self,
+        path: &Path,
+        creates: bool,
+        call: impl FnOnce(&<SimEnv as Env>::Disk) -> BoxFuture<'static, io::Result<T>> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        if self.descriptors.free_inodes.lock().unwrap().is_none() {
+            return call(&self.inner);
+        }
+        let (disk, path) = (self.clone(), path.to_owned());
+        Box::pin(async move {
+            let exists = disk.inner.open(&path, OpenOptions::READ).await.is_ok();
+            if let Some(free) = &mut *disk.descriptors.free_inodes.lock().unwrap() {
+                let left = (*free + usize::from(exists)).checked_sub(creates.into());
+                *free = left.ok_or(io::ErrorKind::StorageFull)?;
+            }
+            call(&disk.inner).await
+        })
+    }
+
     /// Runs a call that needs a descriptor while it runs.
     fn briefly<T: Send + 'static>(
         &self,
@@ -183,7 +215,13 @@ impl Disk for MachineDisk {
             true => Err(io::Error::from_raw_os_error(TOO_MANY_OPEN_FILES)),
         };
         let (files, clock) = (self.descriptors.clone(), self.clock.clone());
-        let (inner, path) = (self.inner.open(path, options), Arc::from(path));
+        let (name, path) = (path.to_owned(), Arc::<Path>::from(path));
+        let is_refused = options.write && is_in(&path, &files.read_only_dir);
+        let inner: BoxFuture<'static, _> = match options.create {
+            _ if is_refused => Box::pin(async { Err(io::ErrorKind::ReadOnlyFilesystem.into()) }),
+            true => self.counting(&path, true, move |it| Box::pin(it.open(&name, options))),
+            false => Box::pin(self.inner.open(&path, options)),
+        };
         async move {
             while files.is_stuck.load(Ordering::Relaxed) {
                 clock.sleep_until(clock.mono().after_ms(10)).await;
@@ -213,11 +251,13 @@ impl Disk for MachineDisk {
         from: &Path,
         to: &Path,
     ) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.inner.rename(from, to)
+        let names = (from.to_owned(), to.to_owned());
+        self.counting(to, false, move |it| Box::pin(it.rename(&names.0, &names.1)))
     }
 
     fn remove_file(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.inner.remove_file(path)
+        let name = path.to_owned();
+        self.counting(path, false, move |it| Box::pin(it.remove_file(&name)))
     }
 
     fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {
@@ -298,6 +338,9 @@ impl File for MachineFile {
         async move {
             while is_in(&path, &files.hung_dir) {
                 clock.sleep_until(clock.mono().after_ms(10)).await;
+            }
+            if is_in(&path, &files.slow_syncs_dir) {
+                clock.sleep_until(clock.mono().after_ms(300)).await;
             }
             if is_in(&path, &files.failing_dir) {
                 return Err(io::Error::other("the sync fails"));

@@ -53,6 +53,8 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-passed-over", crate::answers::the_first_partition_with_records_gets_a_batch_on_any_shard),
     ("OWN-first-bytes", crate::memory::a_request_that_exceeds_the_limit_with_its_first_bytes_must_hurry_too),
     ("OWN-full-leader", replication::a_leader_with_a_full_disk_makes_way),
+    ("OWN-reserve-for-all", crate::way_out::commits_leave_room_for_each_kind_of_deletion),
+    ("OWN-trusts-clock-jump", crate::clock_jumps::records_and_offsets_expire_as_if_the_clock_had_not_jumped),
     ("OWN-growing", replication::a_partition_takes_records_while_it_gets_its_second_replica),
     ("OTT-c", replication::records_that_a_full_disk_takes_back_do_not_stay_on_a_follower),
     ("OWN-overload", crate::overload::a_burst_of_75_megabytes_is_stored_in_order),

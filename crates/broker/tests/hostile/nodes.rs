@@ -30,6 +30,7 @@ pub struct Nodes {
     pub world: World,
     pub client: NodeId,
     pub machines: BTreeMap<i32, NodeId>,
+    pub descriptors: BTreeMap<i32, Arc<Descriptors>>,
     /// For the machines that are added from now on.
     pub process: Process,
     started: Started,
@@ -96,6 +97,7 @@ impl Nodes {
             world,
             client,
             machines: BTreeMap::new(),
+            descriptors: BTreeMap::new(),
             process: Process::default(),
             started: Started::default(),
             configs: BTreeMap::new(),
@@ -108,12 +110,13 @@ impl Nodes {
     pub fn add(&mut self, n: i32, config: BrokerConfig) {
         let (started, config) = (self.started.clone(), Arc::new(Mutex::new(config)));
         self.configs.insert(n, config.clone());
-        let process = self.process.clone();
+        let (process, files) = (self.process.clone(), Descriptors::unlimited());
+        self.descriptors.insert(n, files.clone());
         let id = self.world.start_node(&host(n), move |env| {
-            let process = process.clone();
+            let (process, files) = (process.clone(), files.clone());
             let (config, started) = (config.lock().unwrap().clone(), started.clone());
             async move {
-                let (env, mut monitor) = (machine(env, Descriptors::unlimited()), None);
+                let (env, mut monitor) = (machine(env, files), None);
                 let node = Node::start_in(env, config, process, |it| monitor = Some(it)).await;
                 let node = node.map(|it| (it, Arc::new(monitor.unwrap())));
                 started

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::cluster::disks::add_reports;
 use admin::cluster::health::{
     BROKEN, DEGRADED, Finding, Health, OK, RISK, add_damage, add_kept_records, ask_brokers, judge,
     restart_advice,
@@ -17,7 +18,7 @@ use client::admin::Resource;
 use client::{Admin, Topic};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
-use metadata::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, KEPT_RECORDS, OPEN_LISTENERS};
+use metadata::findings::{DAMAGED_REPLICAS, DISKS, KEPT_RECORDS, OPEN_LISTENERS};
 use protocol::Str;
 
 use super::Waiting;
@@ -145,16 +146,10 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
         });
     }
     // Without a controller, a dead broker is not fenced, and the question would wait for it.
-    let told = match quorum {
-        Some(_) => ask_brokers(admin, &described, true).await,
-        None => Vec::new(),
+    let told = match quorum.is_some() || described.brokers.len() == 1 {
+        true => ask_brokers(admin, &described, true).await,
+        false => Vec::new(),
     };
-    if let Some(finding) = full_disks(&told) {
-        health.findings.insert(0, finding);
-        if health.status == OK {
-            health.status = DEGRADED.to_owned();
-        }
-    }
     let items_of = |wanted: &str| {
         let items = told.iter().filter(|(_, key, _)| key == wanted);
         Vec::from_iter(items.filter_map(|(node, _, item)| Some((node.parse().ok()?, item.clone()))))
@@ -162,6 +157,9 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     add_damage(&mut health, &topics, &items_of(DAMAGED_REPLICAS));
     add_kept_records(&mut health, &items_of(KEPT_RECORDS));
     admin::cluster::journals::add_troubles(&mut health, &told);
+    let reports = items_of(DISKS).into_iter();
+    let reports = reports.filter_map(|(node, it)| Some((node, serde_json::from_str(&it).ok()?)));
+    add_reports(&mut health, &topics, &min_isr, &Vec::from_iter(reports));
     if health.status == OK {
         let drained = admin::cluster::nodes::drained(admin).await?.into_iter();
         health.findings.extend(drained.map(|node| Finding {
@@ -189,21 +187,6 @@ async fn leave_out_adding(admin: &mut Admin<TokioEnv>, topics: &mut [Topic]) {
             partition.replicas.retain(|id| !moving.adding.contains(id));
         }
     }
-}
-
-fn full_disks(told: &[(Str, Str, String)]) -> Option<Finding> {
-    let full = told.iter().filter(|(_, key, _)| key == FULL_LOG_DIRS);
-    let full: Vec<_> = full
-        .map(|(node, _, dir)| format!("{dir} of node {node}"))
-        .collect();
-    (!full.is_empty()).then(|| Finding {
-        severity: DEGRADED.to_owned(),
-        what: format!(
-            "the disk is full, so its replicas take no records: {}",
-            some(&full)
-        ),
-        next: "make room there, lower retention.bytes, or run `ottla topic trim`".to_owned(),
-    })
 }
 
 fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {

@@ -28,6 +28,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Stop the cluster that is not to go on. Then do what the message says.";
     "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."
         "Replace the key store. The node reads it again without a restart.";
+    "clock_jumped" "The wall clock has jumped ahead, or the node has slept or was down for over an hour. Records and offsets expire later than the clock says."
+        "If the date of the machine is wrong, correct it. Otherwise nothing.";
     "committed_records_kept" "The leader lacks committed records, and has committed others at their offsets, as after a restore of its disk. This replica has copied them aside."
         "Write them to the topic again, or give them up, and then remove the directory. docs/operating/snapshots.md has the steps.";
     "committed_records_lost" "A replica has lost committed records: after an unclean election, or because its disk lost synced data."
@@ -58,16 +60,24 @@ pub(super) const EVENTS: &[Event] = events! {
         "Remove the cause in the field `why`. `ottla group share describe GROUP` shows the records.";
     "decision_refused" "The log of a coordinator or of the controller refused a write. Its state is loaded again."
         "Nothing after a change of the leader. Otherwise check the free space and `ottla cluster health`.";
-    "disk_full" "A disk is full. Producers get an error; everything else goes on."
-        "Add space, lower retention.bytes, or delete records or topics.";
+    "disk_exhausted" "A disk is full, and the rest of its reserve is kept for deletions. Records, offset commits, transactions and new logs are refused."
+        "Add space, delete or trim topics, or lower their retention.";
+    "disk_fails" "The disk with the metadata log is dead or read-only. The node is not ready, and other replicas take over where they can."
+        "Read the kernel's log. Repair or replace the disk, and restart the node.";
+    "disk_full" "A disk is full. Producers get an error; consumers, offset commits and deletions go on."
+        "Add space, delete or trim topics, or lower their retention.";
     "disk_hangs" "A disk has synced no records for broker.session.timeout.ms. Other replicas take over where they can."
         "Check the disk and the kernel's log. The replicas return by themselves when the disk works again.";
     "disk_has_room" "A disk that was full has space again, and takes records."
         "Nothing.";
+    "disk_lacks_inodes" "A file system has no free inodes. Producers get an error, and no log is created; deletions go on."
+        "Delete other files or topics, or lower the retention of topics with many segments.";
     "disk_reserve_failed" "The node cannot measure a disk, or cannot reserve space on it."
         "Check the disk with `ottla doctor host`.";
-    "disk_responds" "A disk that hung works again."
-        "Nothing.";
+    "disk_responds" "A disk that hung, failed or was slow works again."
+        "Nothing. If replicas went offline meanwhile, restart the node.";
+    "disk_slow" "Five probes in a row have waited over 200 ms for a disk. Each write with acks=all waits as long."
+        "Take load from the disk, or replace it. `ottla doctor host` measures it.";
     "duplicate_node_id" "Another process has registered with the node.id of this one."
         "Nothing if that was this node before a crash. Otherwise give one of them another id.";
     "flight_recording_failed" "The node has not written a flight recording, or leaves a replica out of it. Clients notice nothing."

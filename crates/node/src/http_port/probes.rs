@@ -10,6 +10,7 @@ use axum::response::Response;
 use broker::Roles;
 use broker::monitor::ReplicaSample;
 use metadata::PartitionRegistration;
+use metadata::findings::Trouble;
 use serde_json::json;
 use types::BrokerId;
 
@@ -63,9 +64,21 @@ pub(super) fn ready(
     };
     let (image, config) = (monitor.image(), monitor.config());
     let is_broker = config.cluster.roles != Roles::Controller;
+    // A node with a full or slow disk still serves consumers, and the requests that make room.
+    let troubles = monitor.disk_troubles();
+    let has = |trouble| (troubles.iter()).any(|it| it.is_needed && it.trouble == trouble);
     let obstacles = [
         (is_stopping, "the node is stopping"),
-        (monitor.is_withdrawn(), "the disk of the node hangs"),
+        (has(Trouble::Failed), "a disk of the node has failed"),
+        (has(Trouble::ReadOnly), "a disk of the node is read-only"),
+        (
+            has(Trouble::Hangs) || monitor.is_withdrawn(),
+            "the disk of the node hangs",
+        ),
+        (
+            !*monitor.are_logs_open().borrow(),
+            "the node is opening its logs",
+        ),
         (!is_broker && !monitor.knows_controller(), NO_CONTROLLER),
         (
             is_broker && !image.is_active(config.node_id),

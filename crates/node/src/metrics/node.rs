@@ -2,6 +2,7 @@
 
 use broker::BrokerConfig;
 use broker::monitor::{DirSample, Latencies, ListenerCounts, Sample};
+use metadata::findings::Trouble;
 
 use text::prometheus::{Labels, Text};
 
@@ -30,6 +31,11 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
     for (quota, time) in &sample.throttled {
         throttled.add(&Labels::of("quota", quota), time.as_secs_f64());
     }
+    text.gauge(
+        "ottla_clock_jump_seconds",
+        "How far the wall clock has jumped ahead within the last hour.",
+    )
+    .set(sample.clock_lead_ms / 1_000);
     let Latencies { counts, sum } = &sample.counts.produce_latencies;
     text.histogram(
         "ottla_produce_seconds",
@@ -107,7 +113,7 @@ fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
         .of_known(&rows, |it| it.total_bytes);
     text.gauge(
         "ottla_log_dir_full",
-        "1 if records are refused for lack of space.",
+        "1 if records are refused for lack of space or inodes.",
     )
     .of(&rows, |it| u8::from(it.is_full));
     text.gauge(
@@ -115,6 +121,23 @@ fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
         "1 if a replica has kept committed records that its leader lacks.",
     )
     .of(&rows, |it| u8::from(it.has_kept_records));
+    text.gauge(
+        "ottla_log_dir_preallocated_bytes",
+        "An upper bound of the space that logs have allocated beyond their records.",
+    )
+    .of(&rows, |it| it.preallocated_bytes);
+    text.gauge(
+        "ottla_log_dir_slow",
+        "1 if the last five probes of the disk took over 200 ms each.",
+    )
+    .of(&rows, |it| u8::from(it.trouble == Some(Trouble::Slow)));
+    text.gauge(
+        "ottla_log_dir_unusable",
+        "1 if the disk has failed, is read-only, or hangs.",
+    )
+    .of(&rows, |it| {
+        u8::from(it.trouble.is_some_and(Trouble::is_outage))
+    });
     text.counter(
         "ottla_journal_written_bytes_total",
         "Bytes that the journal of a log directory has written.",

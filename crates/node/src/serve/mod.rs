@@ -194,6 +194,11 @@ pub fn run(
                     .map(|(host, port)| address(host, *port))
             })
             .collect();
+        // A single node serves each partition as soon as its log is open, but is ready only with all of them.
+        let announced = async {
+            if let Some(monitor) = &watched {
+                let _ = monitor.are_logs_open().wait_for(|it| *it).await;
+            }
         let printed = print_ready(
             output,
             &Ready {
@@ -210,8 +215,11 @@ pub fn run(
         match printed {
             // A node does not need anybody who reads its output.
             Err(error) if exit::of(&error).is_none() => {}
-            printed => printed?,
+            Err(error) => return error,
+            Ok(()) => {}
         }
+            std::future::pending().await
+        };
         let stopped = async {
             let mut next_signal = async || reloader.until_stopped(&mut signals, Some(&*node)).await;
             let signal = next_signal().await;
@@ -222,7 +230,11 @@ pub fn run(
             }
             signal
         };
-        let exit = match race3(stopped, node.failed(), panicked).await {
+        let ended = match race(announced, race3(stopped, node.failed(), panicked)).await {
+            Either::First(error) => return Err(error),
+            Either::Second(ended) => ended,
+        };
+        let exit = match ended {
             Either3::First(signal) => {
                 tracing::info!(target: "ottla::commands::serve", ?signal, "stopping");
                 Exit::Ok

@@ -81,6 +81,25 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has offline or damaged replicas."
           description: "Read the node's log, and docs/operating/disks.md."
+      - alert: DiskUnusable
+        expr: ottla_log_dir_unusable == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "On {{ $labels.instance }}, the disk of {{ $labels.dir }} has failed, is read-only, or hangs."
+          description: "Read the kernel's log, and docs/operating/disks.md."
+      - alert: DiskSlow
+        expr: ottla_log_dir_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "On {{ $labels.instance }}, the disk of {{ $labels.dir }} is slow."
+          description: "Take load from the disk, or replace it."
+      - alert: ClockJumped
+        expr: ottla_clock_jump_seconds >= 60
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} has jumped ahead."
+          description: "If the date of that machine is wrong, correct it within an hour. If it has only slept or was off, do nothing."
       - alert: DiskFull
         expr: ottla_log_dir_full == 1
         labels: {severity: critical}

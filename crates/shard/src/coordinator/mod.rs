@@ -49,6 +49,13 @@ pub(crate) trait Coordinates:
     /// Gives the core the newest metadata, before each step.
     fn refresh(&mut self, _replica: &Replica, _config: &ShardConfig) {}
 
+    /// Tells the core how much jumps of the wall clock lengthen its expiry, before each tick.
+    fn doubt_clock(&mut self, _lead_ms: impl FnOnce(i64) -> i64) {}
+
+    /// Whether this request only stores something. A disk without room refuses it before the core decides,
+    /// because a refused append would load the core again.
+    fn only_stores(request: &Self::Request) -> bool;
+
     /// See [`Host::carry_out`].
     fn carry_out<E: Env>(_order: Self::Response, _: &mut Partition<E>, _: &mut Work<E>) {}
 
@@ -68,6 +75,18 @@ impl Coordinates for GroupCoordinator {
 
     fn refresh(&mut self, _: &Replica, config: &ShardConfig) {
         self.observe(config.replication.image());
+    }
+
+    fn doubt_clock(&mut self, lead_ms: impl FnOnce(i64) -> i64) {
+        self.set_clock_lead(lead_ms(self.surroundings().0.offsets_retention_ms));
+    }
+
+    fn only_stores(request: &group::Request) -> bool {
+        use group::Request::{CopyOffsets, OffsetCommit, TxnOffsetCommit};
+        matches!(
+            request,
+            OffsetCommit(_) | TxnOffsetCommit(_) | CopyOffsets(_)
+        )
     }
 
     fn count(&self) -> usize {
@@ -96,6 +115,18 @@ impl Coordinates for TransactionCoordinator {
         TransactionCoordinator::new(settings, config.errands.next_load())
     }
 
+    fn doubt_clock(&mut self, lead_ms: impl FnOnce(i64) -> i64) {
+        self.set_clock_lead(lead_ms(self.config().id_expiration_ms));
+    }
+
+    fn only_stores(request: &txn::Request) -> bool {
+        use txn::Request::{AddPartitions, EndTransaction, InitProducer};
+        matches!(
+            request,
+            InitProducer(_) | AddPartitions(_) | EndTransaction(_)
+        )
+    }
+
     fn show(step: Step<'_, Self>, replica: &Replica, observer: &dyn ReplicaObserver) {
         observer.transactions_stepped(replica, step);
     }
@@ -117,6 +148,11 @@ impl Coordinates for ShareCoordinator {
 
     fn new<E: Env>(_: &E, config: &ShardConfig, _: TopicPartition) -> ShareCoordinator {
         ShareCoordinator::new(config.replication.image())
+    }
+
+    fn only_stores(request: &Self::Request) -> bool {
+        use share::coordinator::Request::{Initialize, Write};
+        matches!(request, Initialize(_) | Write(_))
     }
 
     fn refresh(&mut self, replica: &Replica, config: &ShardConfig) {
@@ -265,6 +301,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
             }
             Event::Timer => {
                 self.alarm.rang(now.mono);
+                if let Some(core) = runtime.core_mut() {
+                    core.doubt_clock(|limit_ms| host.work.node.clock_lead_ms(limit_ms));
+                }
                 runtime.tick(now, &mut host);
             }
             Event::Read(read) if read.life != life => {}
@@ -285,7 +324,16 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
                 let question: Box<dyn Any> = question;
                 // The topic determines the type of the requests, so others do not arrive here.
                 if let Ok(asked) = question.downcast::<Asked<M>>() {
-                    runtime.ask(now, asked.request, asked.reply, &mut host);
+                    let state = &host.partition.state;
+                    if state.would_use_reserve(None)
+                        && M::only_stores(&asked.request)
+                        && state.replica.is_leader()
+                    {
+                        state.leave_isr_for_disk();
+                        asked.refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    } else {
+                        runtime.ask(now, asked.request, asked.reply, &mut host);
+                    }
                 }
             }
         }

@@ -53,7 +53,9 @@ fn distance_of<E: Env>(state: &PartitionState<E>, least: u32) -> u32 {
 
 /// Returns whether the last one was at least `distance` bytes back, and a new one is noted.
 fn write<E: Env>(state: &mut PartitionState<E>, distance: u32) -> bool {
-    is_in_step(state) && (state.driver.log).checkpoint(state.replica.log_state(), distance)
+    is_in_step(state)
+        && state.driver.log.pressure().allows_new_files()
+        && (state.driver.log).checkpoint(state.replica.log_state(), distance)
 }
 
 /// Whether the state of the replica is that of the log.

@@ -1,14 +1,14 @@
 //! Compaction of one log: whether a pass is due, and what its results mean for the log.
 
-use env::{Entropy, Env, watch};
+use env::{Clock, Entropy, Env, watch};
 use metadata::TopicConfig;
 use partition::Fence;
 use rand_core::Rng;
-use storage::ReadPlan;
 use storage::compaction::{
     CompactionConfig, CompactionError, CompactionOrder, Dirt, Pass, Replacement,
 };
-use types::{Now, TopicPartition};
+use storage::{Logs, ReadPlan};
+use types::{TopicPartition, Wall};
 
 use super::cleaner::{PassPace, Place};
 use crate::state::PartitionState;
@@ -87,9 +87,11 @@ impl Compaction {
             true => 0,
             false => cleaner.dedupe_buffer_size / threads,
         };
+        let (env, logs) = (&state.node.env, &state.node.logs);
+        let (config, now) = without_jumps(env, logs, local_settings(&state.config)?);
         let pass = state.driver.log.start_compaction(CompactionOrder {
-            config: local_settings(&state.config)?,
-            now: state.node.now().wall,
+            config,
+            now,
             stable: state.replica.last_stable_offset(),
             is_fully_replicated: state.registration.isr.len() == state.registration.replicas.len(),
             producers: state.replica.producers().clone(),
@@ -170,7 +172,8 @@ impl Compaction {
 /// Returns whether it rolls.
 pub(crate) fn roll_if_overdue<E: Env>(state: &mut PartitionState<E>) -> bool {
     let (log, now) = (&mut state.driver.log, state.node.now().wall);
-    let is_overdue = local_settings(&state.config).is_some_and(|it| log.is_overdue(now, &it));
+    let is_overdue = log.pressure().allows_new_files()
+        && local_settings(&state.config).is_some_and(|it| log.is_overdue(now, &it));
     if is_overdue {
         log.roll(state.replica.log_state(), now);
     }
@@ -178,12 +181,30 @@ pub(crate) fn roll_if_overdue<E: Env>(state: &mut PartitionState<E>) -> bool {
 }
 
 /// What a pass would compact, if one is due.
-pub(crate) fn dirt<E: Env>(state: &PartitionState<E>, now: Now) -> Option<Dirt> {
+pub(crate) fn dirt<E: Env>(state: &PartitionState<E>) -> Option<Dirt> {
     let is_ready = state.driver.is_sound() && state.driver.log.can_compact();
     let settings = local_settings(&state.config).filter(|_| is_ready)?;
     let stable = state.replica.last_stable_offset();
-    let dirt = state.driver.log.dirt(stable, now.wall, &settings);
+    let (settings, now) = without_jumps(&state.node.env, &state.node.logs, settings);
+    let dirt = state.driver.log.dirt(stable, now, &settings);
     dirt.is_due(&settings).then_some(dirt)
+}
+
+/// The time for a pass, without recent jumps of the wall clock, and the settings that go with it. So no
+/// tombstone goes early, and no record is compacted early. New horizons and the longest lag still follow the wall clock.
+pub(crate) fn without_jumps<E: Env>(
+    env: &E,
+    logs: &Logs<E::Disk>,
+    mut config: CompactionConfig,
+) -> (CompactionConfig, Wall) {
+    let (wall, limit_ms) = (
+        env.clock().wall(),
+        config.delete_retention_ms.max(config.lag_ms_min),
+    );
+    let lead_ms = logs.clock_jumps().lead_ms(env.clock(), limit_ms);
+    config.delete_retention_ms = config.delete_retention_ms.saturating_add(lead_ms);
+    config.lag_ms_max = config.lag_ms_max.saturating_sub(lead_ms);
+    (config, Wall(wall.0.saturating_sub(lead_ms)))
 }
 
 /// Only the bucket of a tiered topic is compacted. A local pass could drop a tombstone before its upload.

@@ -1,12 +1,15 @@
 //! Closes segments, deletes old ones, and moves the start of a log.
 
 use env::Env;
+use storage::Pressure;
 use types::{NextOffset, Offset, knob};
 
 use crate::state::PartitionState;
 
 /// The smallest segment of an internal topic that is closed for compaction.
 const INTERNAL_SEGMENT_BYTES_MIN: u64 = 8 << 20;
+/// The same on a full disk, where all internal partitions share half of the reserve.
+const INTERNAL_SEGMENT_BYTES_MIN_WHEN_FULL: u64 = 128 << 10;
 
 /// The start to which a log will move when it has its turn.
 #[derive(Default)]
@@ -50,16 +53,24 @@ pub(crate) fn save_or_release<E: Env>(state: &mut PartitionState<E>) -> bool {
 /// Deletes old segments before `upto`, and closes a segment that is too old. Returns whether it does either.
 pub(crate) fn apply<E: Env>(state: &mut PartitionState<E>, upto: NextOffset) -> bool {
     let now = state.node.now().wall;
-    let retained = (state.driver.log).apply_retention(state.replica.log_state(), upto, now);
+    let log = &mut state.driver.log;
+    let lead_ms = state.node.clock_lead_ms(log.config().retention_ms);
+    let retained = log.apply_retention(state.replica.log_state(), upto, now, lead_ms);
     retained.segments_removed > 0 || retained.has_rolled
 }
 
 /// The size from which a pass over the log of a coordinator is worth it. A new coordinator reads its whole
 /// log while its clients wait, and only closed segments are compacted.
 pub(crate) fn bytes_worth_compacting<E: Env>(state: &PartitionState<E>) -> Option<u64> {
-    (metadata::names::is_internal(&state.topic) && state.config.compacts()).then(|| {
+    let pressure = state.driver.log.pressure();
+    let is_compacted = metadata::names::is_internal(&state.topic) && state.config.compacts();
+    (is_compacted && pressure != Pressure::NoInodes).then(|| {
         let closed = state.driver.log.closed_bytes();
         let least = knob!("bytes of an internal segment": INTERNAL_SEGMENT_BYTES_MIN, 300..=4_000);
+        let least = match pressure.lacks_bytes() {
+            true => least.min(INTERNAL_SEGMENT_BYTES_MIN_WHEN_FULL),
+            false => least,
+        };
         closed + closed.max(least)
     })
 }

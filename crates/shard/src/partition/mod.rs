@@ -273,10 +273,13 @@ impl<E: Env> Partition<E> {
                     ..
                 }
         );
+        let is_withheld = batch.is_some_and(|it| self.state.would_use_reserve(Some(it.1)));
         let log = &mut self.state.driver.log;
         let rolls_early =
             || log.can_roll() && log.segments() < 8 && work.node.env.buggify("roll early");
-        if batch.is_some_and(|(_, header)| log.must_roll(header, now.wall) || rolls_early()) {
+        if !is_withheld
+            && batch.is_some_and(|(_, header)| log.must_roll(header, now.wall) || rolls_early())
+        {
             log.roll(self.state.replica.log_state(), now.wall);
         }
         let observed = E::SIM.then(|| input.clone());
@@ -314,6 +317,10 @@ impl<E: Env> Partition<E> {
                         aborted,
                     };
                     let appended = match is_copy {
+                        _ if is_withheld => {
+                            self.state.leave_isr_for_disk();
+                            Err(AppendError::Full)
+                        }
                         true => self.state.driver.append_replicated(
                             &work.node.env,
                             batch,

@@ -340,15 +340,29 @@ fn recovered(now: Mono, fence: Fence, mut found: Recovered) -> partition::Recove
     }
 }
 
+/// How often a deletion is repeated on a full disk. A stop of the node waits for it.
+const DELETIONS_MAX: usize = 20;
+
 /// Starts to delete the log of a partition. `log` is `None` if it is not open.
 pub(crate) fn delete<E: Env>(work: &mut Work<E>, install: &Install, log: Option<Log<E::Disk>>) {
     let (logs, partition) = (work.node.logs.clone(), install.partition);
     let identity = identity(&work.node.config, partition, &install.topic);
+    let (env, home) = (work.node.env.clone(), logs.placement().home_of(partition));
+    let ran_out = home.ran_out.clone();
     work.jobs.push(Box::pin(async move {
-        let result = match log {
+        let mut result = match log {
             Some(log) => logs.delete(log).await,
             None => logs.delete_closed(&identity).await,
         };
+        // The new name of the directory can need a block of the reserve.
+        for _ in 0..DELETIONS_MAX {
+            if !result.as_ref().is_err_and(StorageError::is_full) {
+                break;
+            }
+            ran_out.notify_one();
+            flow::wait::pause(&env, RETRY_MS).await;
+            result = logs.delete_closed(&identity).await;
+        }
         Job::Deleted(partition, result)
     }));
 }

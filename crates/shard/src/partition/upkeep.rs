@@ -35,6 +35,11 @@ impl<E: Env> Partition<E> {
         if retention::save_or_release(&mut self.state) {
             work.dirty.push(self.state.id);
         }
+        self.delete_old_records(work)
+    }
+
+    /// The part of [`Partition::clean_up`] that frees disk space.
+    pub fn delete_old_records(&mut self, work: &mut Work<E>) -> bool {
         self.follow_head_start(work);
         expire_backlog(&self.state);
         // The leader decides what is deleted. Followers only free the space.

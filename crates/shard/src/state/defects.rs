@@ -84,11 +84,6 @@ impl<E: Env> PartitionState<E> {
         }
     }
 
-    /// Whether the disk is too full for this partition. It still takes those of the coordinators.
-    pub fn lacks_room(&self) -> bool {
-        self.node.logs.placement().is_full(self.id) && !metadata::names::is_internal(&self.topic)
-    }
-
     /// If the first directory hangs, the whole broker is fenced instead.
     pub fn hangs(&self) -> bool {
         self.node.logs.placement().hangs_in_further_dir(self.id)

@@ -10,6 +10,7 @@ mod node;
 
 mod cut_off;
 mod defects;
+mod room;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -27,6 +27,11 @@ impl<E: Env> Node<E> {
         }
     }
 
+    /// By how much jumps of the wall clock lengthen a time limit. Read the wall clock first.
+    pub fn clock_lead_ms(&self, limit_ms: i64) -> i64 {
+        (self.logs.clock_jumps()).lead_ms(self.env.clock(), limit_ms)
+    }
+
     /// When a request with this timeout has waited too long.
     pub fn deadline(&self, timeout_ms: i64) -> Mono {
         let now = self.env.clock().mono();

@@ -36,6 +36,7 @@ use crate::read::tails::Tails;
 use crate::{Install, ShardConfig, ShardMessage, Tally};
 use chores::compaction::Compactions;
 use chores::housekeeping;
+use chores::room::RoomSearch;
 use parked::Parked;
 use slots::Slot;
 use timers::{Alarm, Timer};
@@ -67,6 +68,7 @@ pub struct Shard<E: Env> {
     /// The last partition that was told to close unused files.
     asked_to_close: Option<TopicPartition>,
     pub(crate) housekeeping: housekeeping::Progress,
+    room_search: RoomSearch,
     pub(crate) compactions: Compactions,
     pub(crate) tails: Tails,
 }
@@ -99,6 +101,7 @@ impl<E: Env> Shard<E> {
             check_alarm: Alarm::default(),
             asked_to_close: None,
             housekeeping: housekeeping::Progress::default(),
+            room_search: RoomSearch::default(),
             compactions: Compactions::default(),
         }
     }
@@ -281,6 +284,7 @@ impl<E: Env> Shard<E> {
                     }
                 }
                 Timer::Housekeeping => self.keep_house(),
+                Timer::Room => self.search_room(),
                 Timer::Maintenance(chore) => self.maintain(chore),
             }
         }

@@ -33,6 +33,7 @@ impl<E: Env> Shard<E> {
                     partition.state.leave_isr_for_disk();
                 }
             }
+            ShardMessage::MakeRoom => self.make_room(),
             ShardMessage::Verified(asked, answer) => {
                 if let Ok((hosted, work)) = self.hosted(&asked.partition) {
                     hosted.verified(work, *asked, answer);

@@ -34,6 +34,9 @@ const LOGGER: &str = "ottla_broker::shard::slots";
 /// producers send the batch again.
 const OPENING_PATIENCE_MS: i64 = 30_000;
 
+/// How long a new log waits while its disk has no room for it. The disk is checked so often.
+const WITHHELD_PAUSE_MS: i64 = 2_000;
+
 pub(crate) enum Slot<E: Env> {
     Opening(Box<Opening>),
     Open(Box<Hosted<E>>),
@@ -323,7 +326,9 @@ impl<E: Env> Shard<E> {
         (self.open_failures).add(now, opening.failures == 0, install, error);
         // A full disk often has space again soon. A lack of descriptors can last, and each attempt
         // needs some that others could use.
-        let pause_ms = if error.is_full() {
+        let pause_ms = if error.is_withheld() {
+            WITHHELD_PAUSE_MS
+        } else if error.is_full() {
             let dir = self.work.node.logs.placement().home_of(install.partition);
             dir.ran_out.notify_one();
             RETRY_MS

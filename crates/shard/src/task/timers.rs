@@ -23,6 +23,8 @@ pub(crate) enum Timer {
     Open(TopicPartition),
     /// Delete old records and producers.
     Housekeeping,
+    /// Go on making room.
+    Room,
     /// Give the next logs their turn.
     Maintenance(Chore),
 }

@@ -126,6 +126,7 @@ pub(crate) fn expire_backlog<E: Env>(state: &PartitionState<E>) {
         state
             .config
             .retention_ms
+            .map(|ms| ms.saturating_add(state.node.clock_lead_ms(ms)))
             .filter(has_expired_bucket)
             .unwrap_or(-1),
         state.config.retention_bytes.map_or(-1, u64::cast_signed),

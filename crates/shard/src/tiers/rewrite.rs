@@ -26,7 +26,7 @@ use super::LOGGER;
 use super::replica::Backlog;
 use super::schedule::{Scheduler, survey};
 use super::upload::{Failure, Uploader};
-use crate::maintain::compaction::settings;
+use crate::maintain::compaction::{settings, without_jumps};
 
 /// So many blocks are downloaded at the same time.
 const BLOCKS_AHEAD: usize = 4;
@@ -119,10 +119,9 @@ impl<E: Env> Rewriter<'_, E> {
         let compaction =
             settings(&backlog.config).filter(|_| cleaner.enable && is_dirty(backlog, &head));
         if let Some(config) = compaction {
-            let (chunks, now) = (
-                self.uploader.patiently(cache.chunks(id, &head)).await?,
-                self.uploader.env.clock().wall(),
-            );
+            let chunks = self.uploader.patiently(cache.chunks(id, &head)).await?;
+            let (config, now) =
+                without_jumps(self.uploader.env, &self.uploader.shards.logs, config);
             let dirt = Dirt::find(chunks.iter(), dirty_start(&head), head.end, now, &config);
             if dirt.is_due(&config) {
                 let stream = id.partition.0 as u64;

@@ -163,13 +163,17 @@ impl<'a, E: Env> Uploader<'a, E> {
     /// Deletes the oldest chunks, if retention says so, and counts the records that only the bucket has.
     pub async fn retain(&self, backlog: &Backlog) -> Result<(), Failure> {
         let (config, partition) = (&backlog.config, backlog.partition);
+        let (clock, mut local) = (self.env.clock(), backlog.local_retention());
+        let now = clock.wall();
+        let lengthen = |ms| self.shards.logs.clock_jumps().lengthen(clock, ms);
+        local.ms = local.ms.map(lengthen);
         let retention = Retention {
-            ms: config.retention_ms.filter(|_| config.deletes()),
+            ms: (config.retention_ms.filter(|_| config.deletes())).map(lengthen),
             bytes: config.retention_bytes.filter(|_| config.deletes()),
             untiered_bytes: backlog.bytes,
             untiered_bytes_min: backlog.bytes_min,
-            now: self.env.clock().wall(),
-            local: backlog.local_retention(),
+            now,
+            local,
         };
         let job = async {
             let change = self.cache.retain(partition, &backlog.head, &retention);

@@ -15,6 +15,7 @@ use crate::config::LogIdentity;
 use crate::dirs::file_budget::FileBudget;
 use crate::dirs::leases::Lease;
 use crate::dirs::logs::Logs;
+use crate::dirs::space::Grant;
 use crate::error::StorageError;
 use crate::format::files;
 use crate::format::names;
@@ -34,6 +35,7 @@ pub(crate) struct Directory<D: Disk> {
     /// The right to use the directory. While anybody can write here, no other log gets it.
     lease: Option<Lease>,
     budget: Arc<FileBudget>,
+    grant: Grant,
     /// `None` for the metadata log, and for reads.
     journal: Option<Arc<Journal>>,
     deferred: Arc<Deferred<D>>,
@@ -57,6 +59,7 @@ impl<D: Disk> Directory<D> {
             seed,
             lease: None,
             budget: FileBudget::new(usize::MAX),
+            grant: Grant::default(),
             journal,
             deferred: Deferred::new(),
             direct_upto: AtomicI64::new(0),
@@ -82,6 +85,10 @@ impl<D: Disk> Directory<D> {
     pub(crate) fn owned(mut self, lease: Lease, logs: &Logs<D>) -> Directory<D> {
         self.lease = Some(lease);
         self.budget = logs.budget.clone();
+        let mut dirs = logs.placement().dirs().iter();
+        if let Some(home) = dirs.find(|it| self.path.parent() == Some(&it.path)) {
+            self.grant = Grant::new(home.space.clone());
+        }
         self.journal =
             (self.journal.and(self.path.parent())).map(|dir| logs.journal_of(dir).clone());
         self
@@ -115,6 +122,32 @@ impl<D: Disk> Directory<D> {
 
     pub(crate) fn budget(&self) -> &FileBudget {
         &self.budget
+    }
+
+    pub(crate) fn grant(&self) -> &Grant {
+        &self.grant
+    }
+
+    /// Whether the log may create a file that stays, and that it can do without.
+    pub(crate) fn has_room_for_files(&self) -> bool {
+        self.grant.pressure().allows_new_files()
+    }
+
+    /// Refuses a new log, and one whose creation was interrupted, while the rest of the disk is kept for deletions.
+    pub(crate) async fn check_room(&self) -> Result<(), StorageError> {
+        if self.has_room_for_files() || self.identity.is_metadata() {
+            return Ok(());
+        }
+        let entries = match self.disk.list(&self.path).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries.map_err(StorageError::io(&self.path))?,
+        };
+        let is_of_a_log =
+            |name: &str| name == names::STATE || names::parse_segment_file(name).is_some();
+        match entries.iter().any(|it| is_of_a_log(&it.name)) {
+            true => Ok(()),
+            false => Err(StorageError::withheld(&self.path)),
+        }
     }
 
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {

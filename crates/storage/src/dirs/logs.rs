@@ -29,6 +29,7 @@ use crate::error::StorageError;
 use crate::format::names;
 use crate::log::Log;
 use crate::recovery::open::{Recovered, read_metadata};
+use crate::upkeep::clock_jumps::ClockJumps;
 use crate::write::journal::{Journal, Sample, User};
 
 /// How many logs can be opened at the same time, because this needs memory.
@@ -52,6 +53,7 @@ pub struct Logs<D> {
     changes: Leases,
     /// Logs that are not open are deleted one at a time.
     deletions: Arc<Mutex<()>>,
+    clock_jumps: Arc<ClockJumps>,
     /// The topic that has each directory name now.
     owners: Arc<RwLock<BTreeMap<String, Uuid>>>,
     pub committed: Arc<CommittedEnds>,
@@ -85,6 +87,7 @@ impl<D: Disk> Logs<D> {
             budget: FileBudget::new(open_files_max),
             changes: Leases::default(),
             deletions: Arc::default(),
+            clock_jumps: Arc::default(),
             owners: Arc::default(),
             committed: Arc::default(),
             kept: Arc::default(),
@@ -113,10 +116,14 @@ impl<D: Disk> Logs<D> {
         self.journal_of(&dir.path).sample()
     }
 
-    /// Notes whether the log directory with the index `dir` has too little room for records.
-    pub fn set_full(&self, dir: usize, is_full: bool) {
-        self.placement.dirs()[dir].set_full(is_full);
-        self.journals[dir].set_disk_full(is_full);
+    /// While `is_paused`, the log directory with the index `dir` has no journal, which saves its space.
+    pub fn pause_journal(&self, dir: usize, is_paused: bool) {
+        self.journals[dir].set_disk_full(is_paused);
+    }
+
+    #[must_use]
+    pub fn clock_jumps(&self) -> &ClockJumps {
+        &self.clock_jumps
     }
 
     /// From now on, no other topic with this name can open the log. Call this and
@@ -177,6 +184,7 @@ impl<D: Disk> Logs<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let _change = self.changes.take(dir.identity().dir_name()).await;
         let _turn = dir.turn().await;
+        dir.check_room().await?;
         if dir.exists().await? {
             match Log::open_in(dir.clone(), config.clone(), now).await {
                 // No other topic has ever had this directory, and it has the vote of this node.

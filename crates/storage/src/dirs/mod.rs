@@ -9,7 +9,8 @@
 //! | `file_budget` | limits the open files of all logs |
 //! | [`placement`], [`relocation`] | which log directory has a log, and moves between them |
 //! | [`dir`], [`log_dir`] | a log directory: its owner, and the logs in it |
-//! | [`reserve`], [`pulse`] | a log directory's reserve of disk space, and the detection of a stalled disk |
+//! | [`space`], [`reserve`], [`spare_inodes`] | what a log directory lacks, the limit of preallocation, and the reserves of bytes and inodes |
+//! | [`pulse`] | the detection of a stalled, slow or failing disk |
 //! | [`committed`], [`kept`] | how far the logs are committed, and committed records that a leader lacks |
 //! | `directory` | the directory of one log |
 
@@ -24,6 +25,8 @@ pub mod dir;
 pub mod log_dir;
 pub mod pulse;
 pub mod reserve;
+pub mod space;
+pub mod spare_inodes;
 
 pub mod committed;
 pub mod kept;

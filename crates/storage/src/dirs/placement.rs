@@ -17,6 +17,7 @@ use crate::config::LogIdentity;
 use crate::dirs::log_dir::is_anothers;
 use crate::dirs::logs::Logs;
 use crate::dirs::pulse::Pulse;
+use crate::dirs::space::{Pressure, Space};
 use crate::error::StorageError;
 use crate::recovery::open::read_metadata;
 use crate::write::journal::OwnDisk;
@@ -32,8 +33,8 @@ pub struct DataDir {
     /// Notify this when a write fails because the disk is full.
     pub ran_out: Arc<Notify>,
     pub pulse: Arc<Pulse>,
+    pub space: Arc<Space>,
     hangs: AtomicBool,
-    is_full: AtomicBool,
     has_failed: AtomicBool,
 }
 
@@ -46,8 +47,8 @@ impl DataDir {
             journal_dir: None,
             ran_out: Arc::default(),
             pulse: Arc::default(),
+            space: Arc::default(),
             hangs: AtomicBool::new(false),
-            is_full: AtomicBool::new(false),
             has_failed: AtomicBool::new(id.is_none()),
         }
     }
@@ -65,11 +66,7 @@ impl DataDir {
     /// Whether it has too little room for the records of clients.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
-    }
-
-    pub fn set_full(&self, is_full: bool) {
-        self.is_full.store(is_full, Ordering::Relaxed);
+        self.space.pressure() != Pressure::None
     }
 
     /// Whether its [`Pulse`] has stood still for too long.

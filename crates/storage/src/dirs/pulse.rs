@@ -2,6 +2,8 @@
 //!
 //! Only records that become durable count. The page cache takes writes although its disk hangs, and
 //! the sync of an unchanged file may never reach the device.
+//!
+//! An idle disk shows nothing, so the node also probes each disk, and notes the result here.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,6 +17,17 @@ struct State {
     /// Those of them that began before the last look.
     old_waits: usize,
     has_progress: bool,
+    probed: Probed,
+}
+
+/// What the last probes of a disk agree on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Probed {
+    #[default]
+    Sound,
+    Slow,
+    ReadOnly,
+    Failing,
 }
 
 impl State {
@@ -55,6 +68,14 @@ impl Pulse {
     /// The same, without beginning a new interval.
     pub fn stands_still(&self) -> bool {
         self.state().is_still()
+    }
+
+    pub fn probed(&self) -> Probed {
+        self.state().probed
+    }
+
+    pub fn set_probed(&self, probed: Probed) {
+        self.state().probed = probed;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -1,19 +1,23 @@
-//! Keeps a reserve of disk space, in the file `disk-reserve`.
+//! Keeps a reserve of disk space, in the file `disk-reserve`, and finds the [`Pressure`] on a disk.
 //!
 //! On a full disk, even deleting needs space: a new `log-state` must be durable before a segment is
 //! deleted. A start must write, too. So the node keeps a file, and makes it smaller when the disk
-//! is full. Then appends are refused, but deletions, checkpoints, committed offsets and metadata use
-//! the freed space.
+//! is full. It does the same with [inodes](super::spare_inodes).
 //!
-//! Another program can take the freed space. So each step frees only half of the file:
+//! | From | To | When | The file |
+//! |---|---|---|---|
+//! | `None` | `Full` | a write fails for lack of space, or less than the margin is free | loses half of its size |
+//! | `Full` | `Exhausted` | less than the margin is left of that half, or many writes fail | |
+//! | `Exhausted` | `Full` | twice the margin is free besides the other half | has that half again |
+//! | `Full` | `None` | twice the margin is free besides the whole reserve | has its whole size again |
 //!
-//! * The first step comes when a write fails for lack of space, or less than the margin is free.
-//! * A further step needs both, or many failed writes: a quota does not show in the free space.
-//!   These steps leave a sixteenth of the reserve.
-//! * A start with less than the margin free always takes a step.
+//! The second half is only lent. While the disk is `Exhausted`, each failed write frees one step of
+//! it, and the file takes back what is free beyond the margin. Nothing that keeps its space is
+//! written then, so the loan does not run out. Another program can take it, so only a start gets
+//! the last sixteenth.
 //!
-//! The file gets its whole size again when that leaves twice the margin free. If the file system
-//! cannot allocate space in advance, only the free space counts.
+//! A quota does not show in the free space, so the pressure falls only after an allocation has
+//! succeeded. If the file system cannot allocate space in advance, only the free space counts.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,21 +25,36 @@ use std::path::{Path, PathBuf};
 use env::{Allocation, Disk, File, OpenOptions};
 use types::mutant;
 
+use crate::dirs::space::Pressure;
+use crate::dirs::spare_inodes::SpareInodes;
 use crate::format::files;
 use crate::write::job::is_full;
 
 pub const FILE: &str = "disk-reserve";
+const LOGGER: &str = "ottla_storage::reserve";
 /// Older programs kept a part of the reserve in this file.
 const OLD_FILE: &str = "start-reserve";
 /// After so many failed writes, space that shows as free does not count.
 const FAILURES_MAX: u64 = 16;
+/// A reserve of at least this size has so many inodes.
+const BYTES_WITH_INODES: u64 = 16 << 20;
+const INODES: usize = 64;
+/// With less free space, XFS creates no file, although it has inodes.
+const BYTES_FOR_A_FILE: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
     /// Free bytes, without the reserve.
     pub free: u64,
+    pub pressure: Pressure,
+}
+
+impl Room {
     /// Whether to refuse appends of clients.
-    pub is_low: bool,
+    #[must_use]
+    pub fn is_low(self) -> bool {
+        self.pressure != Pressure::None
+    }
 }
 
 /// The reserve in one directory.
@@ -46,25 +65,35 @@ pub struct Reserve<D> {
     bytes: u64,
     /// The size of the file.
     held: u64,
-    /// Failed writes since that size has changed.
+    is_exhausted: bool,
+    /// Failed writes since the pressure has last changed.
     failures: u64,
     can_allocate: bool,
+    inodes: SpareInodes<D>,
+    room: Room,
 }
 
 impl<D: Disk> Reserve<D> {
     /// Opens or creates the reserve of `dir` with `bytes`. Zero means no reserve. Errors are logged,
     /// and the next [`Reserve::look`] tries again.
     pub async fn open(disk: D, dir: &Path, bytes: u64) -> Reserve<D> {
+        let inodes = if bytes < BYTES_WITH_INODES { 0 } else { INODES };
         let mut reserve = Reserve {
+            inodes: SpareInodes::new(disk.clone(), dir, inodes),
             disk,
             dir: dir.to_path_buf(),
             bytes,
             held: 0,
+            is_exhausted: false,
             failures: 0,
             can_allocate: true,
+            room: Room {
+                free: u64::MAX,
+                pressure: Pressure::None,
+            },
         };
         if let Err(error) = reserve.start().await {
-            tracing::warn!(target: "ottla_storage::reserve", event = "disk_reserve_failed",
+            tracing::warn!(target: LOGGER, event = "disk_reserve_failed",
                 path = %reserve.path().display(), %error, "cannot reserve disk space: trying again");
         }
         reserve
@@ -76,19 +105,30 @@ impl<D: Disk> Reserve<D> {
             file => file?.len().await?,
         };
         files::remove(&self.disk, &self.dir.join(OLD_FILE)).await?;
-        if self.held > self.bytes {
-            self.shrink_to(self.bytes).await?;
+        self.shrink_to(self.bytes).await?;
+        let free = self.free().await?;
+        if free < self.margin() && self.held <= self.half() {
+            self.is_exhausted = true;
+            let loan = self.margin().min(self.held.div_ceil(2));
+            self.shrink_to(self.held - loan).await?;
+        } else {
+            self.resize(free, false).await?;
         }
-        if self.free().await? < self.margin() {
-            return self.shrink_to(self.held / 2).await;
-        }
-        self.look(false).await.map(drop)
+        let inodes = self.inodes.start().await;
+        self.note_room(self.free().await?, false);
+        inodes
     }
 
     /// Whether the reserve has its whole size.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.held == self.bytes
+    }
+
+    /// What the start or the last look has found.
+    #[must_use]
+    pub fn room(&self) -> Room {
+        self.room
     }
 
     /// Checks the free space and changes the size of the reserve. `ran_out` means that a write
@@ -98,32 +138,86 @@ impl<D: Disk> Reserve<D> {
     /// The disk fails. The next call tries again.
     pub async fn look(&mut self, ran_out: bool) -> io::Result<Room> {
         let (held, mut free) = (self.held, self.free().await?);
-        if !self.can_allocate {
-            let is_low = ran_out || free < self.bytes;
-            return Ok(Room { free, is_low });
-        }
-        self.failures += u64::from(ran_out);
-        let is_short = free < self.margin() || self.failures >= FAILURES_MAX;
-        let must_shrink = match self.is_held() {
-            true => ran_out || is_short,
-            false => ran_out && is_short && held / 2 >= self.bytes / 16 && !mutant!("OWN-4a8e4"),
-        };
-        if must_shrink {
-            self.shrink_to(held / 2).await?;
-        } else if held < self.bytes && !ran_out && free >= self.bytes - held + 2 * self.margin() {
-            self.refill().await?;
+        let lacked_inodes = free >= BYTES_FOR_A_FILE && self.look_at_inodes(ran_out).await;
+        if !lacked_inodes && self.can_allocate {
+            self.resize(free, ran_out).await?;
         }
         if self.held != held {
-            self.failures = 0;
             free = self.free().await?;
         }
-        let is_low = self.can_allocate && self.held < self.bytes;
-        Ok(Room { free, is_low })
+        self.note_room(free, ran_out);
+        Ok(self.room)
+    }
+
+    /// An error here must not keep the bytes of the reserve from the node.
+    async fn look_at_inodes(&mut self, ran_out: bool) -> bool {
+        self.inodes.look(ran_out).await.unwrap_or_else(|error| {
+            tracing::debug!(target: LOGGER, dir = %self.dir.display(), %error, "cannot reserve inodes");
+            false
+        })
+    }
+
+    fn note_room(&mut self, free: u64, ran_out: bool) {
+        let (is_full, is_exhausted) = match self.can_allocate {
+            true => (!self.is_held(), self.is_exhausted),
+            false => (ran_out || free < self.bytes, free < self.half()),
+        };
+        let pressure = if is_exhausted {
+            Pressure::Exhausted
+        } else if self.inodes.is_short() {
+            Pressure::NoInodes
+        } else if is_full {
+            Pressure::Full
+        } else {
+            Pressure::None
+        };
+        self.room = Room { free, pressure };
+    }
+
+    async fn resize(&mut self, free: u64, ran_out: bool) -> io::Result<()> {
+        let (half, margin) = (self.half(), self.margin());
+        if self.held > half && (ran_out || free < margin) {
+            self.failures = 0;
+            return self.shrink_to(half).await;
+        }
+        if self.is_held() {
+            return Ok(());
+        }
+        self.failures += u64::from(ran_out);
+        let total = free.saturating_add(self.held);
+        let was_exhausted = self.is_exhausted;
+        self.is_exhausted |= total < half + margin || self.failures >= FAILURES_MAX;
+        if ran_out || self.is_exhausted != was_exhausted {
+            let is_needed = ran_out || free < self.step();
+            if self.is_exhausted && is_needed && !mutant!("OWN-4a8e4") {
+                let kept = self.held.saturating_sub(self.step());
+                self.shrink_to(kept.max(self.bytes / 16)).await?;
+            }
+        } else if total >= self.bytes + 2 * margin && self.grow_to(self.bytes).await? {
+            (self.is_exhausted, self.failures) = (false, 0);
+        } else if self.is_exhausted
+            && total >= half + 2 * margin
+            && self.grow_to(half + margin).await?
+        {
+            self.shrink_to(half).await?;
+            (self.is_exhausted, self.failures) = (false, 0);
+        } else {
+            self.grow_to(total.saturating_sub(margin).min(half)).await?;
+        }
+        Ok(())
+    }
+
+    fn half(&self) -> u64 {
+        self.bytes / 2
     }
 
     /// The space that must be free besides the reserve.
     fn margin(&self) -> u64 {
         self.bytes / 8
+    }
+
+    fn step(&self) -> u64 {
+        self.bytes / 16
     }
 
     fn path(&self) -> PathBuf {
@@ -134,26 +228,35 @@ impl<D: Disk> Reserve<D> {
         self.disk.free_bytes(&self.dir).await
     }
 
-    /// Too little space is not an error.
-    async fn refill(&mut self) -> io::Result<()> {
-        let allocating = async {
-            let file = self.disk.open(&self.path(), OpenOptions::CREATE).await?;
-            // Not synced, because the next start checks the reserve.
-            file.allocate(0, self.bytes, Allocation::Extend).await
+    /// Returns whether the file has this size. Too little space is not an error.
+    async fn grow_to(&mut self, bytes: u64) -> io::Result<bool> {
+        if bytes <= self.held || !self.can_allocate {
+            return Ok(self.can_allocate);
+        }
+        let file = match self.disk.open(&self.path(), OpenOptions::CREATE).await {
+            Err(error) if is_full(&error) => return Ok(false),
+            file => file?,
         };
-        match allocating.await {
-            Ok(()) => self.held = self.bytes,
-            Err(error) if is_full(&error) => self.shrink_to(self.held).await?,
+        // XFS wants free space for the whole range, even for a part that is allocated.
+        let from = file.len().await?.min(self.held);
+        // Not synced, because the next start checks the reserve.
+        match file.allocate(from, bytes - from, Allocation::Extend).await {
+            Ok(()) => self.held = bytes,
+            // ext4 keeps the blocks that it has found.
+            Err(error) if is_full(&error) => file.set_len(from).await?,
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                self.shrink_to(0).await?;
-                self.can_allocate = false;
+                files::remove(&self.disk, &self.path()).await?;
+                (self.held, self.can_allocate) = (0, false);
             }
             Err(error) => return Err(error),
         }
-        Ok(())
+        Ok(self.held == bytes)
     }
 
     async fn shrink_to(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes >= self.held {
+            return Ok(());
+        }
         if bytes == 0 {
             files::remove(&self.disk, &self.path()).await?;
         } else {

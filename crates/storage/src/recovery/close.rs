@@ -30,7 +30,9 @@ impl<D: Disk> Log<D> {
         );
         // Their upkeep removes the marker.
         let writes_indexes = self.save_rebuilt_indexes();
-        if writes_indexes || !self.upkeep.has_clean_marker() {
+        // The files of a clean stop would use up the reserve. Without them, the next start scans the log.
+        let has_room = self.dir.has_room_for_files();
+        if has_room && (writes_indexes || !self.upkeep.has_clean_marker()) {
             self.keep_snapshot(self.log_end_offset().0, state);
         }
         // This limits how many logs have open files while all logs are closed.
@@ -42,6 +44,9 @@ impl<D: Disk> Log<D> {
         if !sound && !mutant!("STO-07") {
             let kind = std::io::ErrorKind::Other;
             return Err(StorageError::io(self.dir())(kind.into()));
+        }
+        if !has_room {
+            return Ok(());
         }
         if self.upkeep.has_clean_marker() {
             // Nothing was written since the last clean stop.

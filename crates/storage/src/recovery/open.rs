@@ -525,7 +525,9 @@ impl<D: Disk> Log<D> {
         let epoch = epochs.epoch_at(Offset(base - 1));
         let before = self.rebuild_state(listing, epochs, NextOffset(base), None, alarms);
         let before = before.await?;
-        self.keep_snapshot(base, &before);
+        if base > 0 || self.dir.has_room_for_files() {
+            self.keep_snapshot(base, &before);
+        }
         let expected = Expectation {
             base,
             log_start: state.log_start,
@@ -575,6 +577,10 @@ impl<D: Disk> Log<D> {
         alarms.extend(scanned.alarms(&path));
         let torn = (scanned.torn).map_or(0, |at| source.len().saturating_sub(u64::from(at)));
         self.cut_torn_tail(base, &scanned).await?;
+        if scanned.torn.is_none() && scanned.faulty.is_empty() {
+            let used = u64::from(scanned.position).next_multiple_of(BLOCK.into());
+            self.dir.grant().set(source.len().saturating_sub(used));
+        }
         let active = Active::new(base, builder, scanned.first_timestamp, now, start);
         Ok((self.activate(active, scanned, now).await?, torn))
     }
@@ -710,7 +716,10 @@ impl<D: Disk> Log<D> {
         self.reset_claims(last_claim).await?;
         self.dir.remove(names::CLEAN).await?;
         let (name, text) = (names::EPOCH_CHECKPOINT, Bytes::from(epochs::encode(epochs)));
-        if !matches!(self.dir.read(name).await, Ok(Some(old)) if old == text) {
+        // Only Kafka's tools read this file.
+        if self.dir.has_room_for_files()
+            && !matches!(self.dir.read(name).await, Ok(Some(old)) if old == text)
+        {
             self.dir.replace(name, text).await?;
         }
         self.write_state(epochs).await?;

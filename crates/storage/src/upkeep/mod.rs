@@ -12,6 +12,7 @@
 //! | `snapshots` | which producer snapshots to write, and which to delete |
 //! | [`ages`] | how old the batches are, for the expiry of producers |
 //! | [`retention`] | deletes old segments |
+//! | [`clock_jumps`] | lengthens time limits after the wall clock has jumped ahead |
 //! | [`compaction`] | keeps the newest record of each key |
 //! | `truncation` | removes the end of the log, or all of it |
 //!
@@ -31,6 +32,7 @@ pub(crate) mod round;
 pub(crate) mod snapshots;
 
 pub mod ages;
+pub mod clock_jumps;
 pub mod compaction;
 pub mod retention;
 pub(crate) mod truncation;
@@ -41,6 +43,7 @@ use env::Disk;
 use futures_util::future::BoxFuture;
 use types::{NextOffset, mutant, sometimes};
 
+use crate::dirs::space::Pressure;
 use crate::format::index::SegmentIndex;
 use crate::format::state::{Mark, SegmentRow};
 use crate::format::{log_start, names};
@@ -65,6 +68,8 @@ pub(crate) struct Upkeep {
     dir_changed: bool,
     /// A failed write may have left bytes after this mark.
     cut: Option<Mark>,
+    /// The active segment must give back the space after its records.
+    gives_back: bool,
     /// A round has lacked space or descriptors. A job repeats it, and handles the error.
     round_failed: bool,
     removals: Vec<PathBuf>,
@@ -126,6 +131,20 @@ impl<D: Disk> Log<D> {
             Some(_) | None => None,
         };
         self.outcome(None, error)
+    }
+
+    /// If the log has preallocated more than its disk can spare, the next job gives that back. Returns
+    /// whether it does.
+    pub fn give_back_space(&mut self) -> bool {
+        let gives_back = self.health == Health::Online && self.dir.grant().is_surplus();
+        self.upkeep.gives_back |= gives_back;
+        gives_back
+    }
+
+    /// What the disk of this log lacks.
+    #[must_use]
+    pub fn pressure(&self) -> Pressure {
+        self.dir.grant().pressure()
     }
 
     /// Lets upkeep write the indexes that reads have rebuilt. Returns whether there are any.
@@ -278,9 +297,17 @@ impl Upkeep {
         self.cut
     }
 
+    pub(crate) fn gives_back(&self) -> bool {
+        self.gives_back
+    }
+
     /// Whether a job must do something before the next write.
     pub(crate) fn needs_job(&self) -> bool {
-        self.clean_marker || self.cut.is_some() || self.new_gap || self.round_failed
+        self.clean_marker
+            || self.cut.is_some()
+            || self.new_gap
+            || self.round_failed
+            || self.gives_back
     }
 
     fn needs_round(&self) -> bool {
@@ -295,6 +322,7 @@ impl Upkeep {
         if worked_alone {
             self.dir_changed = done.dir_dirty;
             self.round_failed = false;
+            self.gives_back = false;
         }
         self.clean_marker &= !done.clean_marker_removed;
         if done.cut_done {

@@ -52,25 +52,34 @@ impl<D: Disk> Log<D> {
     /// Applies `retention.ms` and `retention.bytes` to records before `high_watermark`. Closes the
     /// active segment if all its records are too old. If the records of a segment have no
     /// timestamp, the time when the segment was closed counts (Kafka uses the modification time of
-    /// the file). `state` is the current state of the log.
+    /// the file). `state` is the current state of the log. `lead_ms` lengthens `retention.ms`
+    /// (see [`crate::ClockJumps`]).
     pub fn apply_retention(
         &mut self,
         state: &LogState,
         high_watermark: NextOffset,
         now: Wall,
+        lead_ms: i64,
     ) -> Retained {
         // One of them may still have been active when the start moved to its end.
         if !mutant!("OWN-emptied") {
             self.drop_segments_before_start();
         }
         let limits = Limits {
-            ms: self.config.retention_ms,
+            ms: match self.config.retention_ms {
+                ..0 => -1,
+                ms => ms.saturating_add(lead_ms),
+            },
             bytes: self.config.retention_bytes,
             expires_future: self.config.is_tiered,
         };
+        // Only a closed segment gives its space back.
+        let is_trimmed =
+            self.pressure().lacks_bytes() && !self.start.wanted().is_before(self.log_end_offset());
         let has_rolled = self.can_roll()
-            && self.has_expired_active(limits, high_watermark, now)
-            && !self.schedule.has_job();
+            && (is_trimmed || self.has_expired_active(limits, high_watermark, now))
+            && !self.schedule.has_job()
+            && self.dir.grant().try_borrow();
         if has_rolled {
             sometimes!(Uncommon: "retention closes the active segment");
             self.roll(state, now);
@@ -78,11 +87,21 @@ impl<D: Disk> Log<D> {
         let (start, removed) = self.expired_segments(limits, high_watermark, now);
         sometimes!(Common: "retention deletes a segment" if removed > 0);
         self.ask_for_start(start);
+        let is_closing = self.segments.waiting().next().is_some();
+        if !is_closing && !self.is_upkeep_due() && self.schedule.is_idle() {
+            self.dir.grant().end_loan();
+        }
         Retained {
             segments_removed: removed,
             has_rolled,
             log_start: start,
         }
+    }
+
+    /// Whether other logs on a full disk may wait until retention has deleted the segment that it has closed here.
+    #[must_use]
+    pub fn borrows_reserve(&self) -> bool {
+        self.dir.grant().borrows()
     }
 
     /// Where the log would start with these values of `retention.ms` and `retention.bytes`. It changes nothing.

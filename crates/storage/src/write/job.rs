@@ -77,6 +77,8 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) remove_clean_marker: bool,
     /// The rest of a failed write must be cut off after this mark.
     pub(crate) cut: Option<Mark>,
+    /// The space after the records must be given back.
+    pub(crate) gives_back: bool,
     /// The new [epoch note](crate::format::epoch_note), which must be written before the steps.
     pub(crate) epoch_note: Option<Bytes>,
     pub(crate) steps: Vec<Step>,
@@ -302,8 +304,12 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
     {
         cut(plan, mark).await?;
         done.writer = None;
+        plan.dir.grant().set(0);
     }
     done.cut_done = true;
+    if plan.gives_back {
+        Box::pin(give_back(plan, done)).await?;
+    }
     if let Some(upkeep) = &plan.upkeep {
         Box::pin(upkeep.prepare_gaps(&plan.dir)).await?;
     }
@@ -327,7 +333,8 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
         Box::pin(upkeep.run(&plan.dir, &mut done.upkeep)).await?;
         done.dir_dirty &= !replaces_state;
     }
-    if plan.probe {
+    // The probe takes space. Under this pressure, the owner refuses the appends that need any.
+    if plan.probe && (plan.dir.has_room_for_files() || plan.dir.identity().is_metadata()) {
         probe(plan, done).await?;
     }
     if plan.close_files {
@@ -361,6 +368,13 @@ async fn write_index<D: Disk>(
     });
     let written = future::join_all(writes).await;
     let written: io::Result<()> = written.into_iter().collect();
+    if written.as_ref().is_err_and(is_full) && !dir.has_room_for_files() {
+        // Otherwise many logs could each keep a part of the reserve, and none could close its segment.
+        for suffix in names::SEGMENT_FILES.iter().filter(|it| **it != names::LOG) {
+            let removed = files::remove(dir.disk(), &dir.segment_file(row.base, suffix)).await;
+            removed.map_err(step("removing an index"))?;
+        }
+    }
     written.map_err(step("writing an index"))
 }
 
@@ -399,6 +413,35 @@ async fn cut<D: Disk>(plan: &Plan<D>, mark: Mark) -> Result<(), Failure> {
     file.sync(SyncKind::All)
         .await
         .map_err(sync("syncing a segment"))
+}
+
+/// Shortens the active segment to the blocks that have records. This needs no sync, because recovery
+/// accepts both lengths.
+async fn give_back<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), Failure> {
+    let mark = plan.start.mark;
+    let end = u64::from(mark.position).next_multiple_of(u64::from(BLOCK));
+    let writer = done.writer.as_mut().filter(|it| it.segment == mark.segment);
+    let path = plan.dir.segment_file(mark.segment, names::LOG);
+    let shortening = async {
+        let file = match writer {
+            Some(writer) => {
+                writer.allocated = writer.allocated.min(end);
+                writer.file.clone()
+            }
+            None => plan.dir.disk().open(&path, files::WRITE).await?,
+        };
+        if file.len().await? > end {
+            types::sometimes!(Rare: "a log gives preallocated space back");
+            file.set_len(end).await?;
+        }
+        io::Result::Ok(())
+    };
+    match shortening.await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        shortened => shortened.map_err(step("giving space back"))?,
+    }
+    plan.dir.grant().set(0);
+    Ok(())
 }
 
 /// Opens or creates the file of `segment`, if it is not already open.
@@ -468,7 +511,7 @@ const UNCHECKED_ROOM_MAX: u64 = 1 << 20;
 const FREE_PARTS: u64 = 16;
 
 /// Allocates disk space up to `end`, and as much again as the file already has. So small logs stay
-/// small. If the disk has too little space, allocates only what is needed.
+/// small. It allocates less if its [grant](crate::dirs::space) is smaller, or the disk has too little space.
 async fn reserve<D: Disk>(plan: &Plan<D>, writer: &mut Writer<D>, end: u64) -> Result<(), Failure> {
     if end <= writer.allocated || !writer.can_allocate {
         return Ok(());
@@ -491,6 +534,7 @@ async fn reserve<D: Disk>(plan: &Plan<D>, writer: &mut Writer<D>, end: u64) -> R
     if plan.probe {
         target = least;
     }
+    target = least + plan.dir.grant().renew(target - least, block);
     let from = writer.allocated;
     let allocate = |to: u64| writer.file.allocate(from, to - from, Allocation::Extend);
     let mut allocated = allocate(target).await;
@@ -500,7 +544,10 @@ async fn reserve<D: Disk>(plan: &Plan<D>, writer: &mut Writer<D>, end: u64) -> R
     }
     match allocated {
         Ok(()) => writer.allocated = target,
-        Err(error) if error.kind() == io::ErrorKind::Unsupported => writer.can_allocate = false,
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+            writer.can_allocate = false;
+            plan.dir.grant().set(0);
+        }
         Err(error) => return Err(step("reserving room")(error)),
     }
     Ok(())
@@ -583,7 +630,10 @@ async fn close_segment<D: Disk>(
 ) -> Result<(), Failure> {
     let row = &seal.row;
     writer(plan, done, row.base).await?;
-    let file = done.writer.as_ref().expect("opened above").file.clone();
+    let writer = done.writer.as_mut().expect("opened above");
+    // If a later step fails, this segment takes more batches.
+    writer.allocated = writer.allocated.min(u64::from(row.size));
+    let file = writer.file.clone();
     if types::mutant!("STO-33") {
         replace(&plan.dir, names::STATE, &seal.state).await?;
     }
@@ -599,13 +649,15 @@ async fn close_segment<D: Disk>(
         sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
-    if let Some(epochs) = &seal.epochs {
+    // Only Kafka's tools read this file.
+    if let Some(epochs) = (seal.epochs.as_ref()).filter(|_| plan.dir.has_room_for_files()) {
         replace(&plan.dir, names::EPOCH_CHECKPOINT, epochs).await?;
     }
     replace(&plan.dir, names::STATE, &seal.state).await?;
     sync_dir(&plan.dir).await?;
     done.dir_dirty = false;
     done.writer = None;
+    plan.dir.grant().set(0);
     done.seals += 1;
     done.written = seal.next;
     done.durable = Some(seal.next.mark);

@@ -71,7 +71,8 @@ impl<D: Disk> Log<D> {
             true => self.plan_upkeep(target.mark.offset, seals.count()),
             false => None,
         };
-        if steps.is_empty() && !needs_sync && upkeep.is_none() && !probe {
+        let gives_back = alone && self.upkeep.gives_back();
+        if steps.is_empty() && !needs_sync && upkeep.is_none() && !probe && !gives_back {
             return None;
         }
         let claim = (needs_sync && target.mark != confirmed).then(|| {
@@ -94,6 +95,7 @@ impl<D: Disk> Log<D> {
             is_alone: alone,
             remove_clean_marker: self.upkeep.has_clean_marker(),
             cut: self.upkeep.pending_cut(),
+            gives_back,
             start: self.progress.written(),
             durable: self.progress.durable(),
             dir_dirty: is_dir_changed,

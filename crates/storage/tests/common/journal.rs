@@ -448,7 +448,7 @@ pub fn blanks_replace_no_group() {
     node.commit(&mut log, 100, &mut story);
     assert_eq!(len(&node), first_len, "most groups find their blanks");
     for is_full in [true, false] {
-        node.logs.set_full(0, is_full);
+        node.logs.pause_journal(0, is_full);
         node.pass_ms(5_000);
     }
     (0..20).for_each(|_| node.commit(&mut log, 100, &mut story));

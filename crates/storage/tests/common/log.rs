@@ -134,7 +134,8 @@ impl<D: Disk> Log<D> {
     }
 
     pub fn apply_retention(&mut self, now: Wall, high_watermark: NextOffset) -> Retained {
-        self.log.apply_retention(&self.state, high_watermark, now)
+        self.log
+            .apply_retention(&self.state, high_watermark, now, 0)
     }
 
     pub fn checkpoint(&mut self, distance: u32) {

@@ -4,9 +4,11 @@ use std::path::Path;
 
 use env::{Disk, Wall};
 use ottla_storage::reserve::FILE;
-use ottla_storage::{AppendError, Goal, Health, JobError, LogConfig, Reserve};
+use ottla_storage::{
+    AppendError, Goal, Health, JobError, LogConfig, LogIdentity, Logs, Pressure, Reserve,
+};
 use records::BatchHeader;
-use types::{LeaderEpoch, Offset};
+use types::{LeaderEpoch, Offset, PartitionIndex};
 
 use crate::common::{
     Log, MemDisk, append, batch, config, create, dir, flush, identity, now, open, read_all,
@@ -91,7 +93,7 @@ fn without_what_is_kept_back_nothing_makes_room() {
 fn delete_records_makes_room_on_a_full_disk() {
     let (disk, mut log, mut reserve) = full();
     let room = now(reserve.look(true)).unwrap();
-    assert!(room.is_low, "appends of clients are refused meanwhile");
+    assert!(room.is_low(), "appends of clients are refused meanwhile");
     assert!(!reserve.is_held());
     log.delete_records_before(Offset(30));
     let outcome = flush(&mut log, true).unwrap();
@@ -99,9 +101,12 @@ fn delete_records_makes_room_on_a_full_disk() {
     assert!(free(&disk) > RESERVE / 2, "segments went, too");
     goes_on(&mut log);
     // There is still not enough space for the reserve and the margin.
-    assert_ne!(now(reserve.look(false)).unwrap().is_low, reserve.is_held());
+    assert_ne!(
+        now(reserve.look(false)).unwrap().is_low(),
+        reserve.is_held()
+    );
     disk.set_free(2 * RESERVE as usize);
-    assert!(!now(reserve.look(false)).unwrap().is_low);
+    assert!(!now(reserve.look(false)).unwrap().is_low());
     assert!(reserve.is_held(), "taken again when there is room");
     assert_eq!(free(&disk), RESERVE * 3 / 2);
     drop(log);
@@ -229,7 +234,7 @@ fn it_is_given_back_and_taken_without_going_to_and_fro() {
         });
         for _ in 0..3 {
             let room = now(held.look(false)).unwrap();
-            assert_eq!(room.is_low, !held.is_held());
+            assert_eq!(room.is_low(), !held.is_held());
             assert_eq!(room.free, free(&disk));
         }
         changes += u32::from(before != held.is_held());
@@ -252,7 +257,7 @@ fn none_is_kept_when_none_is_asked_for_and_another_size_replaces_the_old() {
     let mut none = now(Reserve::open(disk.clone(), logs(), 0));
     assert_eq!(disk.read(&logs().join(FILE)), None);
     disk.set_free(0);
-    assert!(!now(none.look(true)).unwrap().is_low);
+    assert!(!now(none.look(true)).unwrap().is_low());
 }
 
 #[test]
@@ -297,4 +302,78 @@ fn a_large_log_leaves_most_of_the_last_free_space_to_others() {
     disk.set_free(2_200_000);
     write(5);
     assert!(now(disk.free_bytes(logs())).unwrap() > 1_500_000);
+}
+
+#[test]
+fn the_second_half_is_only_lent() {
+    let (disk, _, mut reserve) = full();
+    let mut look = |ran_out| now(reserve.look(ran_out)).unwrap().pressure;
+    let held = || disk.read(&logs().join(FILE)).unwrap().len() as u64;
+    assert_eq!(look(true), Pressure::Full);
+    for _ in 0..100 {
+        // A deletion needs much space for a moment.
+        disk.set_free(0);
+        assert_eq!([(); 4].map(|()| look(true)), [Pressure::Exhausted; 4]);
+        assert_eq!(held(), RESERVE / 4);
+        disk.set_free(RESERVE as usize * 3 / 8);
+        assert_eq!((look(false), held()), (Pressure::Exhausted, RESERVE / 2));
+    }
+    disk.set_free(RESERVE as usize / 4);
+    assert_eq!((look(false), held()), (Pressure::Full, RESERVE / 2));
+}
+
+#[test]
+fn logs_preallocate_a_tenth_of_the_disk_together_and_give_it_back() {
+    const DISK: u64 = 8 << 20;
+    let (disk, mut config) = (MemDisk::default(), config());
+    (config.segment_bytes, config.preallocate) = (1 << 30, true);
+    now(disk.create_dir_all(logs())).unwrap();
+    let node = Logs::new(disk.clone(), logs().into(), 1000);
+    let space = node.placement().dirs()[0].space.clone();
+    space.limit_preallocation(DISK, DISK);
+    let open = |partition| {
+        let identity = LogIdentity {
+            partition: PartitionIndex(partition),
+            ..identity()
+        };
+        let (log, found) = now(node.open(identity, config.clone(), Wall(0))).unwrap();
+        Log::new(log, found.state)
+    };
+    let unused = |all: &[Log<MemDisk>]| -> u64 {
+        let of_log = |log: &Log<MemDisk>| {
+            let file = disk
+                .read(&log.dir().join(format!("{:020}.log", 0)))
+                .unwrap();
+            file.len() as u64 - log.size_bytes().next_multiple_of(4096)
+        };
+        all.iter().map(of_log).sum()
+    };
+    let write = |all: &mut [Log<MemDisk>]| {
+        for log in all {
+            append(log, &batch(1, 1, 20_000, 100), 0);
+            assert_eq!(flush(log, true).unwrap().error, None);
+        }
+    };
+    let mut all = Vec::from_iter((0..20).map(open));
+    for _ in 0..8 {
+        write(&mut all);
+        assert!((1..=DISK / 10).contains(&unused(&all)));
+    }
+    // What a crash leaves counts, too.
+    drop(all);
+    let mut all = Vec::from_iter((0..20).map(open));
+    assert_eq!(space.preallocated_bytes(), unused(&all));
+    write(&mut all[..10]);
+    space.limit_preallocation(DISK, 0);
+    for log in &mut all {
+        if log.give_back_space() {
+            assert_eq!(flush(log, true).unwrap().error, None);
+        }
+    }
+    assert_eq!((unused(&all), space.preallocated_bytes()), (0, 0));
+    write(&mut all);
+    assert_eq!(unused(&all), 0);
+    let records = read_all(&all[0], Offset(0), 1 << 20).unwrap();
+    drop(all);
+    assert_eq!(read_all(&open(0), Offset(0), 1 << 20).unwrap(), records);
 }

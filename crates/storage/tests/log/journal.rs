@@ -365,7 +365,7 @@ fn many_logs_settle_in_turns_before_the_journal_is_deleted() {
     }
     node.sync(&mut logs);
     assert_eq!(journals(&node.disk).len(), 1);
-    node.logs.set_full(0, true);
+    node.logs.pause_journal(0, true);
     node.run_writer();
     assert!(journals(&node.disk).is_empty());
     let node = Node::start(node.lose_power());
@@ -378,7 +378,7 @@ fn many_logs_settle_in_turns_before_the_journal_is_deleted() {
 #[test]
 fn a_full_disk_gets_the_space_back() {
     let (mut node, mut log, mut story) = unsettled();
-    node.logs.set_full(0, true);
+    node.logs.pause_journal(0, true);
     node.run_writer();
     assert!(journals(&node.disk).is_empty());
     node.commit(&mut log, 100, &mut story);

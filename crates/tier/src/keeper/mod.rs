@@ -31,12 +31,17 @@ pub trait Controller: Send + Sync {
 
     /// Returns whether the note is committed, and in [`Controller::image`].
     fn note(&self, note: Note) -> BoxFuture<'_, bool>;
+
+    /// By how much jumps of the node's wall clock lengthen a time limit.
+    fn clock_lead_ms(&self, _limit_ms: i64) -> i64 {
+        0
+    }
 }
 
 pub struct Keeper<E> {
     pub(crate) env: E,
     pub(crate) bucket: Arc<Bucket>,
-    controller: Box<dyn Controller>,
+    pub(crate) controller: Box<dyn Controller>,
     /// All heartbeats and snapshots of this process have it.
     nonce: u64,
     term: Mutex<Term>,

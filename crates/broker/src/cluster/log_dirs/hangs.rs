@@ -4,26 +4,25 @@
 //! metadata either. So it asks to be fenced, gives up the lead of the quorum, and *withdraws*: it sends
 //! its clients to other nodes.
 //!
-//! A hang shows only while a write waits. So a broker also syncs a small file in each directory now and
-//! then, and at once when another of its directories stands still.
+//! A hang shows only while a write waits. So a node also [probes] each directory now and then, and at
+//! once when another of its directories stands still. A first directory whose probes fail makes way, too.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::Bytes;
-use env::{Disk, Env, File, OpenOptions, SyncKind};
+use env::Env;
 use flow::stopping::{Stop, Stopping, stop};
-use flow::wait::{pause, within};
+use flow::wait::pause;
 use futures_util::future::{join, join_all};
 use metadata::Image;
 use storage::Logs;
 use storage::placement::DataDir;
+use storage::pulse::Probed;
 use tokio::sync::Notify;
 use types::{mutant, sometimes};
 
-use super::LogDirs;
+use super::{LogDirs, probes};
 use crate::cluster::ClusterView;
-use crate::config::Roles;
 
 const LOGGER: &str = "ottla_broker::log_dirs::hangs";
 
@@ -32,36 +31,13 @@ const LOGGER: &str = "ottla_broker::log_dirs::hangs";
 const LOOKS: i64 = 8;
 /// After so many of them, the other directories are probed.
 const LOOKS_TO_PROBE: i64 = 2;
-const PROBE_INTERVAL_MS: i64 = 30_000;
-const PROBE_FILE: &str = "disk-probe";
 
 pub(crate) async fn watch<E: Env>(log_dirs: Arc<LogDirs<E>>) {
     let dirs = log_dirs.shards.logs.placement().dirs();
     let doubts = Vec::from_iter(dirs.iter().map(|_| Notify::new()));
-    let probes =
-        (dirs.iter().zip(&doubts)).map(|(dir, doubt)| probe(&log_dirs.cluster, dir, doubt));
+    let probes = (dirs.iter().zip(&doubts).enumerate())
+        .map(|(index, (dir, doubt))| probes::run(&log_dirs.cluster, dir, index, doubt));
     join(look(&log_dirs, &doubts), join_all(probes)).await;
-}
-
-/// A probe is no progress, because it can succeed while the syncs of logs hang.
-async fn probe<E: Env>(cluster: &ClusterView<E>, dir: &DataDir, doubt: &Notify) {
-    let path = dir.path.join(PROBE_FILE);
-    while dir.is_online() && cluster.config.cluster.roles != Roles::Controller {
-        within(&cluster.env, PROBE_INTERVAL_MS, doubt.notified()).await;
-        if !cluster.image().has_several_brokers() || !dir.is_online() || dir.is_full() {
-            continue;
-        }
-        let _wait = dir.pulse.wait();
-        let syncing = async {
-            let file = cluster.env.disk().open(&path, OpenOptions::CREATE).await?;
-            file.write_at(0, vec![Bytes::from_static(b"\n")]).await?;
-            file.sync(SyncKind::Data).await
-        };
-        // An error is no hang. Only the errors of logs take a directory offline.
-        if let Err(error) = syncing.await {
-            tracing::debug!(target: LOGGER, path = %path.display(), %error, "a probe of a disk has failed");
-        }
-    }
 }
 
 async fn look<E: Env>(log_dirs: &LogDirs<E>, doubts: &[Notify]) {
@@ -108,7 +84,9 @@ fn mark(watched: &DataDir, hangs: bool, limit_ms: i64) {
 pub(crate) fn must_make_way<E: Env>(cluster: &ClusterView<E>, logs: &Logs<E::Disk>) -> bool {
     let first = &logs.placement().dirs()[0];
     // The next look can be a second away.
-    first.hangs() && first.pulse.stands_still() && has_successor(&cluster.image())
+    let hangs = first.hangs() && first.pulse.stands_still();
+    let fails = matches!(first.pulse.probed(), Probed::Failing | Probed::ReadOnly);
+    (hangs || fails) && has_successor(&cluster.image())
 }
 
 /// Whether another broker is in sync in any partition of this one.

@@ -9,6 +9,7 @@ pub(crate) mod committed;
 pub(crate) mod hangs;
 mod journal_disk;
 pub(crate) mod moves;
+mod probes;
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ keys! {
     "log.dirs" List null [Any] High ReadOnly
         "The directories of the logs, separated by commas." Implemented;
     "ottla.disk.reserve.bytes" Long "67108864" [AtLeast(0)] Medium ReadOnly
-        "Disk space that Ottla reserves in the file disk-reserve. When the disk is full, it refuses new records and uses this space for everything else." Implemented;
+        "Disk space that Ottla reserves in the file disk-reserve. When the disk is full, it refuses new records. Half of this space is then for offset commits and metadata, and half for deletions and restarts." Implemented;
     "ottla.disk.journal.bytes" Long "134217728" [Between(0, 1073741824)] Medium ReadOnly
         "The size of the journal in each log directory, with which one fsync makes the small writes of many partitions durable. A busy journal also uses up to a quarter of this in memory. 0 switches it off." Implemented;
     "ottla.disk.journal.max.bytes" Long "1073741824" [Between(0, 17179869184)] Medium ReadOnly

@@ -132,7 +132,7 @@ impl<E: Env> Shard<E> {
             if !line.is_ready(partition, now.mono) {
                 continue;
             }
-            let dirt = dirt(&hosted.partition.state, now);
+            let dirt = dirt(&hosted.partition.state);
             if let Some(ratio) = dirt.map(|dirt| dirt.ratio())
                 && best.is_none_or(|(best, _)| ratio > best)
             {

@@ -5,6 +5,7 @@
 //! | `queue` | which logs wait for a chore, and which have their turn |
 //! | `housekeeping` | the periodic check of retention and producers |
 //! | `log_starts`, `checkpoints`, `compaction` | one chore each |
+//! | `room` | frees space on a disk that lacks it |
 
 pub(crate) mod queue;
 
@@ -13,6 +14,7 @@ pub(crate) mod housekeeping;
 mod checkpoints;
 pub(crate) mod compaction;
 mod log_starts;
+pub(crate) mod room;
 
 use env::Env;
 

@@ -186,5 +186,5 @@ pub fn a_failed_write_gets_more_of_the_reserve() {
         disk.set_free(0);
         now(reserve.look(ran_out)).unwrap().free >> 10
     });
-    assert_eq!(freed_kib, [32, 0, 16, 8, 4, 0]);
+    assert_eq!(freed_kib, [32, 4, 4, 4, 4, 4]);
 }
