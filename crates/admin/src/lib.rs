@@ -12,7 +12,7 @@
 //! | `formats`, `input`, `internal_topics` | records as text |
 //! | `acl`, `cluster`, `config`, `group`, `link`, `quota`, `topic`, `txn`, `user` | operations that several crates use |
 //! | `schemas` | the schema registry of a command, and records that have a schema |
-//! | `ids`, `process` | random ids; the limit on open files |
+//! | `ids`, `process`, `owner` | random ids; the limit on open files; the user who writes into a data directory |
 
 #![allow(
     clippy::disallowed_types,
@@ -44,6 +44,7 @@ pub mod internal_topics;
 #[doc(hidden)]
 pub mod link;
 pub mod output;
+pub mod owner;
 pub mod process;
 pub mod progress;
 pub mod quota;

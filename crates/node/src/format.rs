@@ -9,6 +9,7 @@ use admin::connect;
 use admin::exit::{self, Exit, Failure};
 use admin::ids::fresh;
 use admin::output::{self, Output, rows};
+use admin::owner::act_as_owner;
 use admin::user::{read_password, user_name};
 use anyhow::Result;
 use broker::BrokerConfig;
@@ -23,7 +24,7 @@ use types::ClusterId;
 
 use crate::settings::cluster::VOTERS;
 use crate::settings::machine::Machine;
-use crate::settings::security::{first_users, keep_new_files_private};
+use crate::settings::security::first_users;
 use crate::settings::{FORMATTED_FILE, Sources, node_config};
 
 /// Format a data directory: store the ids of its cluster and its node.
@@ -137,12 +138,12 @@ pub fn format(args: &Format) -> Result<Formatted> {
         let next = "`--ignore-formatted` accepts that; to format it again, delete its files first";
         return Err(Failure::new(Exit::Precondition, text).next(next).into());
     }
-    keep_new_files_private();
     let password = args
         .password_file
         .as_deref()
         .map(read_password)
         .transpose()?;
+    act_as_owner([&dir])?;
     if !before {
         store_voters(args, &config)?;
     }

@@ -6,6 +6,7 @@ use admin::confirm::Consent;
 use admin::connect;
 use admin::exit::{self, Exit, Failure};
 use admin::output::{self, Output, Time, rows, table, tell};
+use admin::owner::act_as_owner;
 use anyhow::Result;
 use broker::{QuorumRecovery, RecoveryRequest};
 use broker_tokio::recover_quorum;
@@ -74,6 +75,7 @@ pub(super) fn run(args: &Recover, output: Output) -> Result<Exit> {
     let config =
         node_config::broker_config(&settings, 1, Machine::this()).map_err(exit::configuration)?;
     let node = config.node_id;
+    act_as_owner([&config.log_dir])?;
     let refused = |error| {
         Failure::new(
             Exit::Precondition,

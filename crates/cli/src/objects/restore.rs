@@ -9,6 +9,7 @@ use admin::connect;
 use admin::exit::{self, Exit, Failure};
 use admin::ids::fresh;
 use admin::output::{self, Output, Size, Time, rows, table, tell};
+use admin::owner::act_as_owner;
 use anyhow::Result;
 use broker::{BrokerConfig, Roles};
 use bytes::Bytes;
@@ -17,7 +18,6 @@ use metadata::names::SCHEMAS_TOPIC;
 use metadata::{Image, TopicImage};
 use node::settings::machine::Machine;
 use node::settings::node_config;
-use node::settings::security::keep_new_files_private;
 use records::{BatchHeader, Batches};
 use storage::names;
 use tier::copies::{self, Defaults};
@@ -81,7 +81,6 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
     let config =
         node_config::broker_config(&settings, 1, Machine::this()).map_err(exit::configuration)?;
     check_node(&config)?;
-    keep_new_files_private();
     let Restoration {
         key,
         image,
@@ -114,6 +113,7 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
             None => None,
         };
         if !args.dry_run {
+            act_as_owner([&config.log_dir])?;
             let failed = |why: String| {
                 Failure::new(Exit::Failed, format!("cannot format the directory: {why}"))
                     .next("empty it before the next try")
