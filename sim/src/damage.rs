@@ -10,7 +10,8 @@
 //!   contains it.
 //!
 //! Damage to files that can be rebuilt from the records ([`DERIVED`]) allows nothing, and neither
-//! does damage to the disk reserve.
+//! does damage to the disk reserve. A damaged snapshot allows only the report that the producers of deleted
+//! batches are lost ([`Damage::has_hit_snapshot`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -132,6 +133,8 @@ pub struct Damage {
     pub(crate) has_journal_copies: bool,
     metadata: LogDamage,
     others: BTreeMap<String, LogDamage>,
+    /// The directories of the logs with a damaged producer snapshot.
+    snapshots: BTreeSet<String>,
 }
 
 impl Damage {
@@ -155,12 +158,10 @@ impl Damage {
         if harm.kind == HarmKind::Swapped {
             return;
         }
-        if DERIVED.iter().any(|end| harm.path.ends_with(end)) {
-            return;
-        }
         if FileKind::of(&harm.path) == Some(FileKind::Journal) {
             return self.note_in_journal(harm);
         }
+        let is_derived = DERIVED.iter().any(|end| harm.path.ends_with(end));
         let mut names = harm.path.split('/').filter(|name| !name.is_empty());
         let (dir, file) = match (names.next(), names.next(), names.next()) {
             (_, Some(dir), Some(file)) => (dir, file),
@@ -169,7 +170,7 @@ impl Damage {
             (None, _, _) | (_, Some("disk-reserve" | "clock"), _) => return,
             (_, Some(file), _) if file.starts_with(storage::names::COMMITTED_ENDS) => return,
             _ => {
-                self.whole.any = true;
+                self.whole.any |= !is_derived;
                 return;
             }
         };
@@ -178,7 +179,15 @@ impl Damage {
         let dir = moved
             .and_then(|it| it.rsplit_once('.'))
             .map_or(dir, |(log, _)| log);
-        self.log_in(dir).add(file, harm.kind);
+        if !is_derived {
+            self.log_in(dir).add(file, harm.kind);
+        } else if file.ends_with(storage::names::SNAPSHOT) {
+            self.snapshots.insert(dir.to_owned());
+        }
+    }
+
+    pub(crate) fn has_hit_snapshot(&self, topic: &str, partition: i32) -> bool {
+        self.snapshots.contains(&format!("{topic}-{partition}"))
     }
 
     /// Parity repairs one bad block of a journal, and a second copy any one write. So the first such damage

@@ -9,6 +9,7 @@ use admin::connect::{self, Deadline};
 use admin::exit::{Exit, Failure};
 use admin::formats::to_base64;
 use admin::output::{self, Output, Time, counted, rows, table, tell};
+use admin::owner::act_as_owner;
 use admin::progress::bytes;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
@@ -17,7 +18,9 @@ use env_tokio::TokioEnv;
 use storage::log_dir::{parse_dir_name, partitions};
 use storage::names::{self, parse_segment_file};
 use storage::tools::verify::{Severity, Verified, verify_journals};
-use storage::tools::{Action, DumpOptions, RepairOptions, Row as DumpRow, dump, repair, verify};
+use storage::tools::{
+    Action, DumpOptions, GivenUp, RepairOptions, Row as DumpRow, dump, repair, verify,
+};
 use storage::{LogConfig, journal};
 
 use crate::log_metadata;
@@ -39,8 +42,8 @@ pub struct LogArgs {
 }
 
 impl LogArgs {
-    pub fn rereads(&self) -> bool {
-        matches!(&self.command, Command::Repair(repair) if repair.reread)
+    pub fn repairs(&self) -> bool {
+        matches!(&self.command, Command::Repair(_))
     }
 }
 
@@ -89,9 +92,10 @@ struct Verify {
     dirs: Vec<PathBuf>,
 }
 
-/// Repair logs as a starting broker does: cut off incomplete batches at the end, mark damaged records, rebuild indexes.
+/// Get the logs of a stopped node working again: give up damaged records, keep all intact ones, rebuild indexes.
 ///
-/// Damaged records stay damaged. Restore them from a copy of the file, then use --reread.
+/// No offset changes. A node that finds another replica in sync copies the lost records from there. If you have a good
+/// copy of a damaged file, put it in its place first, and use --reread.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -187,6 +191,8 @@ rows! {
         torn_bytes: Option<u64> => "TORN-BYTES",
         /// Ranges of offsets that remain damaged, each with its first and its last offset.
         damaged: Option<Vec<String>> => "DAMAGED",
+        /// Ranges of offsets whose damaged records were given up.
+        given_up: Option<Vec<String>> => "GIVEN-UP",
         /// Whether nothing was changed.
         dry_run: bool => "DRY-RUN",
         /// The problems found before the repair.
@@ -566,8 +572,8 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
     if unsound > 0 {
         tell!(
             "ottla: {unsound} of {} logs have damaged or missing records\n\
-             next: a node copies them from another replica in sync; without one, stop the node, put a good copy of the \
-             file back, and run `ottla log repair DIR --reread`",
+             next: a node copies them from another replica in sync; without one, stop the node, and run \
+             `ottla log repair DIR`, which gives them up; with a good copy of the file, put it back and add `--reread`",
             rows.len()
         );
         return Ok(Exit::Failed);
@@ -590,12 +596,14 @@ async fn repair_all(
     let options = |dry_run| RepairOptions {
         dry_run,
         reread: args.reread,
+        give_up: true,
     };
     let dirs = logs(env, &args.dirs).await?;
     let mut plan = String::from(
-        "Each log will be opened as at a start (`recover`), also a sound one. Damaged records stay damaged.\n",
+        "Each log will be opened as at a start (`recover`), also a sound one. Damaged records will be given up for good.\n",
     );
     let mut rows = Vec::new();
+    act_as_owner(data_dirs(&dirs))?;
     for data_dir in data_dirs(&dirs) {
         lock(env, data_dir).await?;
         for loss in journal::find_losses(env.disk(), data_dir).await? {
@@ -619,6 +627,7 @@ async fn repair_all(
             actions,
             torn_bytes: None,
             damaged: None,
+            given_up: None,
             dry_run: args.consent.dry_run,
             findings: findings(&repaired.before),
         });
@@ -649,12 +658,26 @@ async fn repair_all(
                     bytes(recovered.torn_bytes)
                 );
             }
-            if args.reread && !repaired.before.is_sound() && recovered.faulty.is_empty() {
+            let given_up = &repaired.given_up;
+            tell_losses(dir, given_up);
+            if args.reread
+                && !repaired.before.is_sound()
+                && recovered.faulty.is_empty()
+                && given_up.undecided.is_none()
+            {
                 tell!("{}: no damaged record is left", dir.display());
             }
             row.torn_bytes = Some(recovered.torn_bytes);
-            let range = |range: &storage::FaultyRange| format!("{}-{}", range.from, range.to.0 - 1);
-            row.damaged = Some(recovered.faulty.iter().map(range).collect());
+            let undecided = given_up.undecided.filter(|_| recovered.faulty.is_empty());
+            row.damaged = Some(
+                recovered
+                    .faulty
+                    .iter()
+                    .chain(&undecided)
+                    .map(range)
+                    .collect(),
+            );
+            row.given_up = Some(given_up.records.iter().map(range).collect());
         }
     }
     for data_dir in &with_metadata {
@@ -677,6 +700,32 @@ async fn repair_all(
             .is_some_and(|ranges| !ranges.is_empty())
     });
     Ok(if damaged { Exit::Partial } else { Exit::Ok })
+}
+
+/// The first and the last offset.
+fn range(range: &storage::FaultyRange) -> String {
+    format!("{}-{}", range.from, range.to.0 - 1)
+}
+
+/// Says what the table of a repair does not show.
+fn tell_losses(dir: &Path, given_up: &GivenUp) {
+    let dir = dir.display();
+    for offsets in given_up.transactions.iter().map(range) {
+        tell!(
+            "{dir}: the outcome of a transaction is lost, so its records among the offsets {offsets} are given up, too"
+        );
+    }
+    if given_up.producers {
+        tell!(
+            "{dir}: the producers of deleted records are forgotten, so a late retry of such a record can be appended twice"
+        );
+    }
+    if let Some(offsets) = given_up.undecided.as_ref().map(range) {
+        tell!(
+            "{dir}: nothing was given up, because the offsets {offsets} look intact, but may be those of another log\n\
+             next: check them with `ottla log dump`; if they are right, run the repair again with `--reread`"
+        );
+    }
 }
 
 fn data_dirs(logs: &[PathBuf]) -> BTreeSet<&Path> {
@@ -728,6 +777,7 @@ fn action(action: &Action) -> String {
     match action {
         Action::Rebuild(file) => format!("rebuild {file}"),
         Action::Recover => "recover".to_owned(),
+        Action::GiveUp => "give up what stays damaged".to_owned(),
         Action::Reread => "read all records again".to_owned(),
     }
 }

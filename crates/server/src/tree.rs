@@ -239,8 +239,8 @@ fn dispatch(cli: Cli) -> Result<Exit> {
             logging::check(cli.log.as_deref())?;
             None
         }
-        // It first opens the log with the old marks of damage, and would report them as errors.
-        Command::Log(ref args) if args.rereads() => Some("off"),
+        // It first opens each log as a node does, and would report the damage that it then removes.
+        Command::Log(ref args) if args.repairs() => Some("off"),
         _ => Some("warn"),
     };
     if let Some(level) = level {

@@ -340,7 +340,7 @@ fn verify(dir: &std::path::Path) -> Ran {
 }
 
 #[test]
-fn damage_is_found_and_stays() {
+fn damage_is_found_and_given_up() {
     let (_dir, log) = copy_of("t-none-0");
     assert_eq!(verify(&log).json()[0]["sound"], true);
     // One bit of a record in the first batch.
@@ -360,16 +360,17 @@ fn damage_is_found_and_stays() {
             .iter()
             .any(|finding| finding["severity"] == "damage")
     );
-    // A repair needs confirmation, and damaged records stay damaged.
+    // A repair needs confirmation, and then gives up the damaged records.
     let dir = log.to_str().unwrap();
     assert_eq!(run(&["log", "repair", dir]).code, 7);
     run(&["log", "repair", dir, "--dry-run"]).expect(0);
     assert_eq!(std::fs::read(&segment).unwrap(), bytes);
     let repaired = run(&["log", "repair", dir, "--yes", "--output", "json"]);
-    assert_eq!(repaired.code, 3, "{}{}", repaired.stdout, repaired.stderr);
+    assert_eq!(repaired.code, 0, "{}{}", repaired.stdout, repaired.stderr);
     let repaired: Value = serde_json::from_str(&repaired.stdout).unwrap();
-    assert_ne!(repaired[0]["damaged"], serde_json::json!([]));
-    assert_eq!(verify(&log).code, 1);
+    assert_eq!(repaired[0]["damaged"], serde_json::json!([]));
+    assert_eq!(repaired[0]["given_up"].as_array().unwrap().len(), 1);
+    assert_eq!(verify(&log).code, 0);
 }
 
 #[test]

@@ -80,6 +80,9 @@ pub struct LogConfig {
     /// The partition's leader epoch when the log is opened, if known. Recovery takes a newer epoch in
     /// a batch that was never synced for damage.
     pub leader_epoch_max: Option<LeaderEpoch>,
+    /// Whether the log opens although both its end and its claims are unreadable. Offsets can be used twice
+    /// then, so only a repair sets this.
+    pub accepts_unreadable_end: bool,
 }
 
 impl Default for LogConfig {
@@ -99,6 +102,7 @@ impl Default for LogConfig {
             tail_cache_bytes: 4 << 20,
             pending_bytes_max: 64 << 20,
             leader_epoch_max: None,
+            accepts_unreadable_end: false,
         }
     }
 }

@@ -133,8 +133,8 @@ pub enum ReadError {
     /// Nothing is wrong with the log. Try again later.
     #[error("the process has too many open files or too little memory")]
     Starved,
-    /// The disk failed, or a file is missing. The records may still exist. If the error remains, treat it like
-    /// [`ReadError::Faulty`].
+    /// The whole disk failed, or a file is missing. The records may still exist. If the error remains, treat it like
+    /// [`ReadError::Faulty`], which is the error for an unreadable sector.
     #[error("the disk refused: {kind}")]
     Io {
         kind: io::ErrorKind,

@@ -226,6 +226,20 @@ impl<D: Disk> Log<D> {
         self.damage.ranges()
     }
 
+    /// Deleted batches whose retries the log does not recognise, because their producer snapshot is lost.
+    #[must_use]
+    pub fn lost_producers(&self) -> Option<FaultyRange> {
+        // The log would have forgotten expired producers anyway.
+        (self.damage.losses.producers).filter(|it| it.to > self.expired_end())
+    }
+
+    /// From this offset on, the log can be read but lacks something that another replica may have.
+    #[must_use]
+    pub fn first_loss(&self) -> Option<Offset> {
+        let first = self.lost_producers().or(self.damage.losses.records);
+        first.map(|it| it.from)
+    }
+
     /// The end of the newest damaged records before the start of the log, or 0.
     #[must_use]
     pub fn deleted_damage_end(&self) -> NextOffset {
@@ -432,6 +446,8 @@ impl<D: Disk> Log<D> {
             epochs: epochs.entries().to_vec(),
             faulty: self.damage.ranges().to_vec(),
             deleted_damage_end: self.damage.deleted_end(log_start),
+            losses: self.damage.losses,
+            snapshot: self.snapshots.newest_up_to(NextOffset(recovery.segment)),
             ages: self.aging.ages.clone(),
             compacted: self.compacted_for_state(),
             gaps_to: self.compacted.gaps_to(),

@@ -758,6 +758,17 @@ impl History {
         let (inner, id) = (&mut *self.lock(), node_id(event.node.index()));
         inner.old_disks.now_ns = event.now_ns;
         let harmed = inner.damage_on(id, at, &event.seen);
+        // Only a snapshot knows the producers of deleted batches. Its loss excuses their retries, and nothing else.
+        if let Seen::Faulty { from, to, .. } = event.seen
+            && inner.fragile == Some(id)
+            && to.0 <= inner.reported_start(id, at)
+            && (inner.catalog.name(at.topic_id))
+                .is_some_and(|topic| inner.damage.has_hit_snapshot(topic, at.partition.0))
+        {
+            inner.ledger.damaged(at, from.0..to.0);
+            inner.follow_damaged_leaders(id, at, &event.seen);
+            return Ok(());
+        }
         // A failed sync can drop pages whose records are in the journal, and a read can come before the
         // log goes offline. This excuses no loss: the next start must have the records.
         if matches!(event.seen, Seen::Faulty { .. }) && inner.io_may_fail(id, at) && !harmed.any {

@@ -125,8 +125,8 @@ pub fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32, String
         true => (
             BROKEN,
             "damaged records or unusable logs, and a partition has no other copy in sync",
-            "check that disk and the node's log; `ottla log verify DIR` on the node shows the offsets, and \
-             docs/operating/troubleshooting.md says how to go on",
+            "check that disk and the node's log; then stop the node, and run `ottla log repair DIR`, which gives \
+             up the damaged records and keeps the rest; docs/operating/troubleshooting.md says how to get them back",
         ),
         false => (
             DEGRADED,

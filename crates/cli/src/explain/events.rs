@@ -53,7 +53,7 @@ pub(super) const EVENTS: &[Event] = events! {
     "controller_unreachable" "The node finds no active controller."
         "Start more than half of the voters, and check that this node can reach them.";
     "coordinator_load_failed" "A coordinator or the controller cannot read its log, so it answers no requests."
-        "`ottla log verify DIR` shows the damage while the node is stopped.";
+        "If another replica is in sync, it takes over. Otherwise stop the node, and run `ottla log repair DIR`.";
     "coordinator_unreachable" "Two brokers cannot reach each other. Their transaction and share coordinators have moved to brokers that reach all others."
         "Check the firewalls, advertised listeners and certificates of both. The coordinators return at the first rebalance after the repair.";
     "dead_letters_waiting" "A share group cannot write to its dead-letter topic. The records are kept, and the node tries again."
@@ -128,8 +128,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Nothing while a new copy catches up. Otherwise raise the retention at the source.";
     "link_warning" "A link cannot follow the topics, groups, ACLs or quotas of its source, or its client file has a key without effect."
         "Do what the message says. `ottla link status NAME` shows whether this is still so.";
-    "log_damaged" "At its start the node found damaged or missing records in a log."
-        "Check the disk. With other replicas in sync, the node copies the records. Else see `ottla log repair --help`.";
+    "log_damaged" "The node has found damaged, unreadable or missing records in a log, or has lost the producer snapshot of deleted records."
+        "Check the disk. If another replica is in sync, the node copies the log from there. Otherwise stop the node, and run `ottla log repair DIR`.";
     "log_dir_failed" "A data directory has failed, and its replicas are offline."
         "Repair or replace the disk, then restart the node.";
     "log_dir_formatted" "A directory of log.dirs was empty or missing. The node uses it as a new disk."
@@ -161,7 +161,7 @@ pub(super) const EVENTS: &[Event] = events! {
     "other_cluster" "Nodes of another cluster or quorum take this node for one of theirs."
         "If this node has lost its disk, move its directory aside and start it with --join. Else check the addresses.";
     "read_failed" "Records cannot be read from a log. Nobody gets damaged records."
-        "Check the disk. If another replica is in sync, it takes over.";
+        "Check the disk. If another replica is in sync, it takes over. Otherwise stop the node, and run `ottla log repair DIR`.";
     "records_skipped" "An operator has given up records whose object is lost. Consumers pass their offsets."
         "Nothing. If a backup has the records, produce them again.";
     "replica_move_failed" "A replica could not be moved to another data directory."

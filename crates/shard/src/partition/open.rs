@@ -240,7 +240,7 @@ async fn open_now<E: Env>(
             log_end: found.log_end,
             clean: found.clean,
         });
-        for range in &found.faulty {
+        for range in found.faulty.iter().chain(&log.lost_producers()) {
             env.observe(env::Seen::Faulty {
                 partition,
                 from: range.from,

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use env::{Env, Seen};
-use partition::{FetchPosition, Input, LeaderAnswer};
+use partition::{Cut, FetchPosition, Input, LeaderAnswer};
 use records::Batches;
 use storage::error::ReadError;
-use types::{ErrorCode, sometimes};
+use types::{ErrorCode, Offset, sometimes};
 
 use crate::state::PartitionState;
 
@@ -30,7 +30,13 @@ pub(crate) fn note_failed_read<E: Env>(
         ReadError::Faulty { to, .. } if to > durable && !types::mutant!("OWN-940ace") => None,
         ReadError::Faulty { from, to, .. } => {
             sometimes!(Uncommon: "a read finds damage");
+            let known = state.driver.log.faulty().to_vec();
             state.driver.log.mark_faulty(from, to);
+            if state.driver.log.faulty() != known {
+                tracing::error!(target: LOGGER, event = "log_damaged", dir = %state.driver.log.dir().display(),
+                    "{error}. If another replica is in sync, the node copies them from there. Otherwise stop the \
+                    node, and run `ottla log repair`, which gives them up and keeps all intact records");
+            }
             let partition = state.id;
             state.node.env.observe(Seen::Faulty {
                 partition,
@@ -50,7 +56,13 @@ pub(crate) fn note_failed_read<E: Env>(
 /// Reports a defect to the controller if that is due. Returns whether the condition has changed.
 pub(crate) fn review<E: Env>(state: &mut PartitionState<E>) -> bool {
     let (before, now) = (state.condition, state.node.membership(&state.registration));
-    let faulty = state.driver.log.faulty().first().map(|range| range.from);
+    let log = &state.driver.log;
+    // Such a log works, so it steps back only for a replica that may have more.
+    // A leader that may have an old disk is compared with it first.
+    let can_step_back = now.has_successor && (!now.is_uncompared || state.replica.is_leader());
+    let lost = log.first_loss().filter(|_| can_step_back);
+    let faulty = log.faulty().first().map(|range| range.from);
+    let faulty = faulty.into_iter().chain(lost).min();
     let report = (state.condition).review(&state.replica, faulty, state.config.compacts(), now);
     state.node.report(state.id, &state.registration, report);
     state.condition != before
@@ -82,7 +94,9 @@ pub(crate) fn trial_answered<E: Env>(
             partition = state.id.partition.0,
             "repairing a damaged log: the records from the damage on are copied from the leader again"
         );
-        state.cut.get_or_insert(cut);
+        // A leader sends the producers of deleted batches only to a log that starts anew.
+        let anew = (state.driver.log.lost_producers()).map(|_| Cut::Restart { at: Offset(0) });
+        state.cut.get_or_insert(anew.unwrap_or(cut));
     }
     Ok(())
 }

@@ -55,7 +55,9 @@ fn sample<E: Env>(slot: &Slot<E>) -> Option<ReplicaSample> {
                 latest: replica
                     .latest_offset(partition::Isolation::HighWatermark, None)
                     .ok(),
-                is_damaged: !log.faulty().is_empty(),
+                is_damaged: !log.faulty().is_empty()
+                    || log.lost_producers().is_some()
+                    || hosted.partition.state.condition.is_damaged(),
                 tier: hosted.partition.backlog().map(|it| TierSample {
                     remote_bytes: it.head.bytes,
                     lag_bytes: it.bytes,

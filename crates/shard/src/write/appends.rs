@@ -70,7 +70,7 @@ impl Appends {
     ) -> Option<(Input, Offered)> {
         let (topic, index, header) = (state.id.topic_id, state.id.partition, produce.batch.header);
         // Damage can hide a producer's last batch, so that its retry would be stored again.
-        if state.condition.is_damaged()
+        if (state.condition.is_damaged() || state.driver.log.lost_producers().is_some())
             && header.producer_id.0 >= 0
             && state.node.membership(&state.registration).has_successor
             && !types::mutant!("OWN-ca")

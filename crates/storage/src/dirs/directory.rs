@@ -17,8 +17,8 @@ use crate::dirs::leases::Lease;
 use crate::dirs::logs::Logs;
 use crate::dirs::space::Grant;
 use crate::error::StorageError;
-use crate::format::files;
 use crate::format::names;
+use crate::format::{bad_sectors, files};
 use crate::write::deferred::Deferred;
 use crate::write::job::Failure;
 use crate::write::journal::{Journal, User};
@@ -264,6 +264,16 @@ impl<D: Disk> Directory<D> {
     pub(crate) async fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
         let path = self.file(name);
         let bytes = files::read_whole(&self.disk, &path).await;
+        bytes.map_err(StorageError::io(&path))
+    }
+
+    /// The same for a file with a checksum. An unreadable sector fails that checksum.
+    pub(crate) async fn read_around_bad_sectors(
+        &self,
+        name: &str,
+    ) -> Result<Option<Bytes>, StorageError> {
+        let path = self.file(name);
+        let bytes = bad_sectors::read_whole(&self.disk, &path).await;
         bytes.map_err(StorageError::io(&path))
     }
 

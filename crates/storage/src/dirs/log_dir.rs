@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use types::{PartitionIndex, Uuid, knob};
 
 use crate::error::StorageError;
-use crate::format::files;
+use crate::format::bad_sectors;
 use crate::format::names;
 use crate::format::state::StateFile;
 use crate::recovery::open::read_metadata;
@@ -33,7 +33,8 @@ pub struct PartitionDir {
 /// Lists the directories of partitions in `path`, except renamed ones.
 ///
 /// # Errors
-/// The disk fails, or [`StorageError::Damaged`] if a `partition.metadata` cannot be understood.
+/// The disk fails, or [`StorageError::Damaged`] if neither `partition.metadata` nor `log-state`
+/// of a log can be understood.
 pub async fn partitions<D: Disk>(disk: &D, path: &Path) -> Result<Vec<PartitionDir>, StorageError> {
     let entries = disk.list(path).await.map_err(StorageError::io(path))?;
     let mut dirs = Vec::new();
@@ -50,7 +51,12 @@ pub async fn partitions<D: Disk>(disk: &D, path: &Path) -> Result<Vec<PartitionD
     for part in dirs.chunks_mut(knob!("topic ids read at once": READS_MAX)) {
         let ids = join_all(part.iter().map(|dir| read_metadata(disk, &dir.path))).await;
         for (dir, id) in part.iter_mut().zip(ids) {
-            dir.topic_id = id?;
+            dir.topic_id = match id {
+                Err(error @ StorageError::Damaged { .. }) => {
+                    Some(id_by_state(disk, &dir.path).await?.ok_or(error)?)
+                }
+                id => id?,
+            };
         }
     }
     Ok(dirs)
@@ -71,7 +77,7 @@ pub(crate) async fn read_state<D: Disk>(
     dir: &Path,
 ) -> Result<Option<StateFile>, StorageError> {
     let path = dir.join(names::STATE);
-    let bytes = files::read_whole(disk, &path).await;
+    let bytes = bad_sectors::read_whole(disk, &path).await;
     let bytes = bytes.map_err(StorageError::io(&path))?;
     Ok(bytes.and_then(|bytes| StateFile::decode(&bytes).ok()))
 }

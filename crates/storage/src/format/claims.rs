@@ -17,7 +17,7 @@
 //!   may have finished, so garbage is damage.
 //!
 //! The metadata log writes a claim only after its data is durable, so both marks are the same. So does a
-//! sync with more sectors than a claim has digests.
+//! sync with more sectors than a claim has digests, and the first sync of a segment.
 //!
 //! Each mark contains a checksum chain over all batches of the segment and the identity of the log.
 //! The waypoints have earlier values of the chain ([`crate::format::proof`]).

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`names`] | the names of all files |
 //! | [`files`] | reads small files, and replaces them atomically |
+//! | `bad_sectors` | tells an unreadable sector from a failed disk |
 //! | [`state`] | `log-state`: the closed segments, the recovery point and the leader epochs |
 //! | `log_start` | `log-start`: a copy of the start offset, and the permission for gaps |
 //! | [`claims`], `digests` | `durable-claims`: which bytes may have been acknowledged |
@@ -14,6 +15,7 @@
 //! | [`producer_snapshot`], `epochs` | Kafka's files for producers and for leader epochs |
 //! | [`batch_meta`] | what a stored batch says about its producer and its transaction |
 
+pub(crate) mod bad_sectors;
 pub mod files;
 pub mod names;
 

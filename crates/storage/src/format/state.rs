@@ -77,6 +77,19 @@ impl FaultyRange {
     pub(crate) fn meets(&self, row: &SegmentRow) -> bool {
         self.from.0 < row.next && row.base < self.to.0
     }
+
+    pub(crate) fn contains(&self, offset: Offset) -> bool {
+        self.from <= offset && offset.is_before(self.to)
+    }
+}
+
+/// What a log lacks although all its records can be read. Another replica may have it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Losses {
+    /// From the first to the last record that a repair has given up.
+    pub records: Option<FaultyRange>,
+    /// Deleted batches whose producers are forgotten, because their snapshot was damaged or missing.
+    pub producers: Option<FaultyRange>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +112,9 @@ pub struct StateFile {
     /// The end of the newest damaged records before the start of the log. A snapshot can still have the
     /// transactions whose markers were among them.
     pub deleted_damage_end: NextOffset,
+    pub losses: Losses,
+    /// There is a producer snapshot at this offset, or a later one before the active segment. 0 says nothing.
+    pub snapshot: NextOffset,
     /// They can reach past the end that recovery finds.
     pub ages: Ages,
     /// All records before this offset are compacted.
@@ -180,6 +196,15 @@ impl StateFile {
         if self.deleted_damage_end > NextOffset(0) {
             let _ = writeln!(out, "open deleted-damage {}", self.deleted_damage_end);
         }
+        if let Some(range) = self.losses.records {
+            let _ = writeln!(out, "open given-up {} {}", range.from, range.to);
+        }
+        if let Some(range) = self.losses.producers {
+            let _ = writeln!(out, "open lost-producers {} {}", range.from, range.to);
+        }
+        if self.snapshot > NextOffset(0) {
+            let _ = writeln!(out, "open snapshot {}", self.snapshot);
+        }
         if self.ages.expired_end > NextOffset(0) {
             let _ = writeln!(out, "open expired {}", self.ages.expired_end);
         }
@@ -240,6 +265,8 @@ impl StateFile {
             epochs: Vec::new(),
             faulty: Vec::new(),
             deleted_damage_end: NextOffset(0),
+            losses: Losses::default(),
+            snapshot: NextOffset(0),
             ages: Ages::default(),
             compacted: Offset(0),
             gaps_to: NextOffset(0),
@@ -288,6 +315,9 @@ impl StateFile {
                 }),
                 Some("producer") => self.producers.push(producer(&mut words)?),
                 Some("deleted-damage") => self.deleted_damage_end = NextOffset(number(&mut words)?),
+                Some("given-up") => self.losses.records = Some(range(&mut words)?),
+                Some("lost-producers") => self.losses.producers = Some(range(&mut words)?),
+                Some("snapshot") => self.snapshot = NextOffset(number(&mut words)?),
                 Some("expired") => self.ages.expired_end = NextOffset(number(&mut words)?),
                 Some("age") => {
                     let (end, time) = (
@@ -333,14 +363,18 @@ impl StateFile {
                 epoch: LeaderEpoch(number(&mut words)?),
                 start: Offset(number(&mut words)?),
             }),
-            "faulty" => self.faulty.push(FaultyRange {
-                from: Offset(number(&mut words)?),
-                to: NextOffset(number(&mut words)?),
-            }),
+            "faulty" => self.faulty.push(range(&mut words)?),
             _ => return None,
         }
         words.next().is_none().then_some(())
     }
+}
+
+fn range(words: &mut std::str::Split<'_, char>) -> Option<FaultyRange> {
+    Some(FaultyRange {
+        from: Offset(number(words)?),
+        to: NextOffset(number(words)?),
+    })
 }
 
 fn producer(words: &mut std::str::Split<'_, char>) -> Option<ProducerRow> {
@@ -498,6 +532,17 @@ mod tests {
                 to: NextOffset(8),
             }],
             deleted_damage_end: NextOffset(3),
+            losses: Losses {
+                records: Some(FaultyRange {
+                    from: Offset(11),
+                    to: NextOffset(13),
+                }),
+                producers: Some(FaultyRange {
+                    from: Offset(1),
+                    to: NextOffset(4),
+                }),
+            },
+            snapshot: NextOffset(10),
             ages: Ages {
                 expired_end: NextOffset(4),
                 marks: vec![(

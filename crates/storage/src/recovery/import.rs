@@ -16,9 +16,10 @@ use crate::format::proof::Waypoint;
 use crate::format::state::{FaultyRange, Mark};
 use crate::log::Log;
 use crate::recovery::expectation::{Expectation, Trust};
-use crate::recovery::open::Listing;
+use crate::recovery::open::{Listing, list};
 use crate::recovery::scan::damage;
 use crate::upkeep::compaction::Compacted;
+use crate::upkeep::snapshots::Snapshots;
 use crate::write::journal::first_claim;
 
 impl<D: Disk> Log<D> {
@@ -54,6 +55,7 @@ impl<D: Disk> Log<D> {
                 EpochCache::default(),
                 NextOffset(start),
                 None,
+                NextOffset(0),
                 alarms,
             )
             .await?;
@@ -138,8 +140,25 @@ impl<D: Disk> Log<D> {
                 dir = %self.dir().display(), segments = listing.segments.len(),
                 log_start = log_start.0, "took a log over that has no state");
         }
-        self.finish_recovery(last_claim, &state.epochs).await?;
+        self.finish_recovery(last_claim, claims, &state.epochs)
+            .await?;
         Ok(state)
+    }
+
+    /// The import replays the log from its first segment, and deletes the later snapshots. Only those know the
+    /// producers of deleted segments.
+    pub(crate) async fn prepare_import(
+        &mut self,
+        listing: &mut Listing,
+    ) -> Result<(), StorageError> {
+        let first = NextOffset(listing.segments.first().copied().unwrap_or(0));
+        if first > NextOffset(0) && (listing.claims || listing.state) {
+            self.snapshots =
+                Snapshots::new(listing.snapshots.iter().copied().map(NextOffset).collect());
+            self.save_deleted_producers(first, first).await?;
+            listing.snapshots = list(self.dir.disk(), self.dir()).await?.snapshots;
+        }
+        Ok(())
     }
 
     /// The stored values of a segment's chain. `claim` is the last claim, if it is for this segment.

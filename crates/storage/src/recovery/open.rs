@@ -29,14 +29,15 @@ use crate::format::checkpoint::Checkpoints;
 use crate::format::claims::{Claim, Claims};
 use crate::format::epoch_note::EpochNote;
 use crate::format::epochs;
-use crate::format::files;
 use crate::format::index::{IndexBuilder, SegmentIndex};
 use crate::format::log_start::LogStart;
 use crate::format::names::{self, parse_segment_file, segment_file};
 use crate::format::state::{CleanMarker, FaultyRange, Mark, StateFile};
+use crate::format::{bad_sectors, files};
 use crate::log::{Health, Log};
 use crate::recovery::expectation::{Expectation, Trust};
-use crate::recovery::scan::{Scanned, damage, scan};
+use crate::recovery::producer_recovery::lost_producers;
+use crate::recovery::scan::{Scanned, damage, scan, scan_bad_sectors};
 use crate::segment::closed_segments::load_index;
 use crate::segment::damage::Damage;
 use crate::segment::forward_reader::ForwardReader;
@@ -135,7 +136,7 @@ impl<D: Disk> Log<D> {
         log.dir.leave_journal();
         log.write_metadata().await?;
         log.write_start().await?;
-        log.reset_claims(first_claim(now)).await?;
+        log.reset_claims(first_claim(now), false).await?;
         log.write_state(&EpochCache::default()).await?;
         log.dir.sync_parent().await?;
         Ok(log)
@@ -238,11 +239,11 @@ impl<D: Disk> Log<D> {
                     log.open_unclean(&listing, file, &claims, &epoch_note, now, &mut alarms)
                         .await?
                 }
-                None => (
-                    log.import(&listing, &claims, trust, now, &mut alarms)
-                        .await?,
-                    0,
-                ),
+                None => {
+                    log.prepare_import(&mut listing).await?;
+                    let imported = log.import(&listing, &claims, trust, now, &mut alarms);
+                    (imported.await?, 0)
+                }
             };
         }
         log.dir.leave_journal();
@@ -257,6 +258,8 @@ impl<D: Disk> Log<D> {
                 alarms.push(alarm);
             }
         }
+        let lost = log.lost_producers().map(lost_producers);
+        alarms.extend(lost.filter(|it| !alarms.contains(it)));
         let recovered = Recovered {
             clean,
             log_start: log.start.offset(),
@@ -312,7 +315,7 @@ impl<D: Disk> Log<D> {
         &self,
         alarms: &mut Vec<String>,
     ) -> Result<Option<StateFile>, StorageError> {
-        let Some(bytes) = self.dir.read(names::STATE).await? else {
+        let Some(bytes) = self.dir.read_around_bad_sectors(names::STATE).await? else {
             return Ok(None);
         };
         match StateFile::decode(&bytes) {
@@ -358,10 +361,14 @@ impl<D: Disk> Log<D> {
     }
 
     /// Writes both slots of the claims. Everything in the log is durable. The next numbers start
-    /// after `last`.
-    async fn reset_claims(&mut self, last: u64) -> Result<(), StorageError> {
+    /// after `last`. A damaged file is replaced, because a write to a part of an unreadable block fails.
+    async fn reset_claims(&mut self, last: u64, is_damaged: bool) -> Result<(), StorageError> {
         let mark = self.progress.durable();
-        let path = self.dir.file(names::CLAIMS);
+        let name = self.dir.file(names::CLAIMS);
+        let path = match is_damaged {
+            true => name.with_extension(names::TEMPORARY),
+            false => name.clone(),
+        };
         let io = || StorageError::io(&path);
         let file = self.dir.disk().open(&path, OpenOptions::CREATE).await;
         let file = file.map_err(io())?.for_class(IoClass::Background);
@@ -372,6 +379,10 @@ impl<D: Disk> Log<D> {
                 .map_err(io())?;
         }
         file.sync(SyncKind::All).await.map_err(io())?;
+        if is_damaged {
+            self.dir.disk().rename(&path, &name).await.map_err(io())?;
+            self.dir.sync().await?;
+        }
         self.progress.claimed(last + 2);
         Ok(())
     }
@@ -389,7 +400,7 @@ impl<D: Disk> Log<D> {
     fn adopt(&mut self, state: &StateFile) {
         self.start = LogStart::new(state.log_start);
         self.segments.adopt(&state.segments);
-        self.damage = Damage::new(&state.faulty, state.deleted_damage_end);
+        self.damage = Damage::new(state);
         self.aging.ages = state.ages.clone();
         self.compacted = Compacted::new(state.compacted, state.gaps_to);
         self.high_watermark = state.high_watermark;
@@ -479,7 +490,14 @@ impl<D: Disk> Log<D> {
         self.progress.set_waypoints(waypoints.collect());
         self.progress.claimed(marker.claims);
         let mut alarms = Vec::new();
-        let rebuilt = self.rebuild_state(listing, epochs, mark.offset, Some(row), &mut alarms);
+        let rebuilt = self.rebuild_state(
+            listing,
+            epochs,
+            mark.offset,
+            Some(row),
+            state.snapshot,
+            &mut alarms,
+        );
         // New damage needs a full recovery, which reports and stores it.
         rebuilt.await.ok().filter(|_| alarms.is_empty())
     }
@@ -523,7 +541,14 @@ impl<D: Disk> Log<D> {
         }
         let epochs = EpochCache::from_entries(state.epochs.iter().copied());
         let epoch = epochs.epoch_at(Offset(base - 1));
-        let before = self.rebuild_state(listing, epochs, NextOffset(base), None, alarms);
+        let before = self.rebuild_state(
+            listing,
+            epochs,
+            NextOffset(base),
+            None,
+            state.snapshot,
+            alarms,
+        );
         let before = before.await?;
         if base > 0 || self.dir.has_room_for_files() {
             self.keep_snapshot(base, &before);
@@ -552,7 +577,7 @@ impl<D: Disk> Log<D> {
             Claims::Intact(Some(claim)) => claim.number.max(floor),
             _ => floor,
         };
-        self.finish_recovery(last, &state.epochs).await?;
+        self.finish_recovery(last, claims, &state.epochs).await?;
         Ok((state, torn))
     }
 
@@ -569,11 +594,7 @@ impl<D: Disk> Log<D> {
         let path = self.dir.segment_file(base, names::LOG);
         let start = SegmentStart::new(base, &before);
         let mut source = self.source(base).await?;
-        let scanned = match self.scan_from_checkpoint(&mut source, expected).await {
-            Some(scanned) => Ok(scanned),
-            None => scan(&mut source, expected, before).await,
-        };
-        let (scanned, builder) = scanned.map_err(StorageError::io(&path))?;
+        let (scanned, builder) = self.scan_segment(&mut source, expected, before).await?;
         alarms.extend(scanned.alarms(&path));
         let torn = (scanned.torn).map_or(0, |at| source.len().saturating_sub(u64::from(at)));
         self.cut_torn_tail(base, &scanned).await?;
@@ -583,6 +604,34 @@ impl<D: Disk> Log<D> {
         }
         let active = Active::new(base, builder, scanned.first_timestamp, now, start);
         Ok((self.activate(active, scanned, now).await?, torn))
+    }
+
+    /// Scans a segment, and scans it again if the first result does not have to be the last word.
+    async fn scan_segment(
+        &mut self,
+        source: &mut ForwardReader<D>,
+        expected: &Expectation<'_>,
+        before: LogState,
+    ) -> Result<(Scanned, IndexBuilder), StorageError> {
+        let path = self.dir.segment_file(expected.base, names::LOG);
+        let mut scanned = match self.scan_from_checkpoint(source, expected).await {
+            Some(scanned) => Ok(scanned),
+            None => scan(source, expected, before.clone()).await,
+        };
+        let claim = (expected.claim()).filter(|it| it.intended.segment == expected.base);
+        if let (Ok((Scanned { torn: Some(at), .. }, _)), Some(claim)) = (&scanned, claim)
+            && *at < claim.intended.position
+            && Box::pin(self.restore_flipped_bit(source, claim)).await?
+        {
+            *source = self.source(expected.base).await?;
+            scanned = scan(source, expected, before.clone()).await;
+        }
+        // Without the claims, nothing says how many offsets an unreadable end has used.
+        let is_bounded = *expected.claims != Claims::Damaged || self.config.accepts_unreadable_end;
+        if scanned.is_err() && is_bounded && bad_sectors::disk_reads(self.dir.disk(), &path).await {
+            scanned = Box::pin(scan_bad_sectors(source, expected, before)).await;
+        }
+        scanned.map_err(StorageError::io(&path))
     }
 
     /// Opens the file of a segment for reading, with direct I/O if possible, because the page cache
@@ -698,6 +747,7 @@ impl<D: Disk> Log<D> {
     pub(crate) async fn finish_recovery(
         &mut self,
         last_claim: u64,
+        claims: &Claims,
         epochs: &EpochCache,
     ) -> Result<(), StorageError> {
         let end = self.log_end_offset();
@@ -713,7 +763,8 @@ impl<D: Disk> Log<D> {
             self.progress.claimed(last_claim);
             self.write_state(epochs).await?;
         }
-        self.reset_claims(last_claim).await?;
+        self.reset_claims(last_claim, *claims == Claims::Damaged)
+            .await?;
         self.dir.remove(names::CLEAN).await?;
         let (name, text) = (names::EPOCH_CHECKPOINT, Bytes::from(epochs::encode(epochs)));
         // Only Kafka's tools read this file.
@@ -744,7 +795,7 @@ pub(crate) async fn read_metadata<D: Disk>(
     dir: &Path,
 ) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(names::PARTITION_METADATA);
-    let bytes = files::read_whole(disk, &path)
+    let bytes = bad_sectors::read_whole(disk, &path)
         .await
         .map_err(StorageError::io(&path))?;
     let Some(bytes) = bytes else { return Ok(None) };

@@ -2,7 +2,8 @@
 //! valid producer snapshot and the batches after it.
 //!
 //! A batch that cannot be replayed is reported as damage, so that the replica resigns and repairs
-//! its log. Until then it does not know what that batch did to its producer.
+//! its log. Until then it does not know what that batch did to its producer. Only a snapshot knows the
+//! producers of deleted batches, so its loss is reported, too ([`Log::lost_producers`]).
 
 use env::Disk;
 use partition::{EpochCache, LogState, ProducerState};
@@ -18,7 +19,7 @@ use crate::upkeep::snapshots::Snapshots;
 
 impl<D: Disk> Log<D> {
     /// The state at `end`. `epochs` are the known leader epochs. `active` is the part of the active
-    /// segment before `end`, if any.
+    /// segment before `end`, if any. `expected` is the snapshot that `log-state` names.
     ///
     /// # Errors
     /// The disk fails, except for single unreadable places.
@@ -28,6 +29,7 @@ impl<D: Disk> Log<D> {
         epochs: EpochCache,
         end: NextOffset,
         active: Option<SegmentRow>,
+        expected: NextOffset,
         alarms: &mut Vec<String>,
     ) -> Result<LogState, StorageError> {
         let (mut producers, from) = self.newest_snapshot(listing, end).await?;
@@ -42,6 +44,13 @@ impl<D: Disk> Log<D> {
         let first = rows.first().map_or(end, |row| NextOffset(row.base));
         if from < first && from.position() < self.start.offset() {
             state.producers.skip_deleted_batches();
+            // A log that has started anew never had such a snapshot.
+            let is_unusable = |at: &i64| from.0 < *at && *at <= end.0;
+            if from < expected || listing.snapshots.iter().any(is_unusable) {
+                let (from, to) = (from.position(), first.min(self.start.offset().end_before()));
+                self.damage.losses.producers = Some(FaultyRange { from, to });
+                alarms.extend(self.lost_producers().map(lost_producers));
+            }
         }
         for row in rows {
             let path = self.dir.segment_file(row.base, names::LOG);
@@ -75,7 +84,14 @@ impl<D: Disk> Log<D> {
         let (listing, end) = (list(dir.disk(), dir.path()).await?, self.tail.mark());
         let (active, mut alarms) = (Some(self.segments.active().row(end)), Vec::new());
         let snapshots = std::mem::take(&mut self.snapshots);
-        let state = self.rebuild_state(&listing, epochs, end.offset, active, &mut alarms);
+        let state = self.rebuild_state(
+            &listing,
+            epochs,
+            end.offset,
+            active,
+            NextOffset(0),
+            &mut alarms,
+        );
         let recovered = Recovered {
             state: state.await?,
             high_watermark: self.high_watermark,
@@ -160,6 +176,16 @@ impl<D: Disk> Log<D> {
         }
         Ok(found.unwrap_or_default())
     }
+}
+
+/// The message for deleted batches whose producers are forgotten.
+pub(crate) fn lost_producers(range: FaultyRange) -> String {
+    let (from, to) = (range.from, range.to);
+    format!(
+        "the producer snapshot of the deleted records {from} up to {to} (exclusive) is damaged or missing, so a late \
+         retry of one of them can be appended twice. If another replica is in sync, the node copies the log from \
+         there. Otherwise stop the node, and run `ottla log repair` to accept that"
+    )
 }
 
 /// Damage that can hide a marker starts with the oldest open transaction, whose outcome is unknown.

@@ -67,6 +67,16 @@ pub(crate) async fn scan<D: Disk>(
     scan_from(source, expected, start).await
 }
 
+/// The same if the disk works, and has only bad sectors. After the last waypoint they count as invalid bytes.
+pub(crate) async fn scan_bad_sectors<D: Disk>(
+    source: &mut ForwardReader<D>,
+    expected: &Expectation<'_>,
+    state: LogState,
+) -> io::Result<(Scanned, IndexBuilder)> {
+    let start = Checkpoint::at_start(expected, state);
+    scan_with(source, expected, start, Found::Invalid).await
+}
+
 /// Scans what follows `start`.
 ///
 /// # Errors
@@ -75,6 +85,16 @@ pub(crate) async fn scan_from<D: Disk>(
     source: &mut ForwardReader<D>,
     expected: &Expectation<'_>,
     start: Checkpoint,
+) -> io::Result<(Scanned, IndexBuilder)> {
+    scan_with(source, expected, start, Found::Unreadable).await
+}
+
+/// `unreadable` is what an unreadable place after the last waypoint counts as.
+async fn scan_with<D: Disk>(
+    source: &mut ForwardReader<D>,
+    expected: &Expectation<'_>,
+    start: Checkpoint,
+    unreadable: Found,
 ) -> io::Result<(Scanned, IndexBuilder)> {
     let mark = start.mark;
     let waypoints = expected.all_waypoints();
@@ -102,7 +122,7 @@ pub(crate) async fn scan_from<D: Disk>(
     };
     scan.read_stretches(&[&[mark.into()], later].concat()).await;
     if scan.out.torn.is_none() {
-        scan.read_rest().await?;
+        scan.read_rest(unreadable).await?;
     }
     Ok((scan.out, scan.builder))
 }
@@ -199,7 +219,7 @@ impl<D: Disk> Scan<'_, D> {
     }
 
     /// Reads what follows the last waypoint.
-    async fn read_rest(&mut self) -> io::Result<()> {
+    async fn read_rest(&mut self, unreadable: Found) -> io::Result<()> {
         let before = self.save();
         let last = self.out.faulty.last();
         let mut damage = last.filter(|it| it.0.to == self.out.end).map(|it| it.1);
@@ -213,7 +233,11 @@ impl<D: Disk> Scan<'_, D> {
                 _ if claimed == Claimed::Absent => None,
                 _ => self.next_valid().await,
             };
-            match verdict(claimed, found, later.is_some()) {
+            let judged = match found {
+                Found::Unreadable => unreadable,
+                found => found,
+            };
+            match verdict(claimed, judged, later.is_some()) {
                 Verdict::Keep => {
                     sometimes!(Common: "recovery keeps a batch that has no proof");
                     let (header, meta) = header.zip(meta).expect("a valid batch was read");
@@ -403,8 +427,7 @@ fn unreadable_end(at: u32) -> io::Error {
     io::Error::other(format!(
         "the disk refuses to read at byte {at}, and nothing tells whether records are there: the \
          log stays closed and its files as they are. To give up what may be there, stop the node, \
-         put a copy in the file's place that has zeros where nothing can be read, and run \
-         `ottla log repair --reread`"
+         and run `ottla log repair`"
     ))
 }
 
@@ -466,8 +489,8 @@ pub(crate) fn damage(range: &FaultyRange, place: &str) -> String {
     let (from, to) = (range.from, range.to);
     format!(
         "records {from} up to {to} (exclusive) were acknowledged and are damaged ({place}). Fetches of \
-         them get CORRUPT_MESSAGE, all others are served. To get them back, stop the node, put a good copy \
-         of the file in its place and run `ottla log repair --reread`; to give them up, let consumers go on at \
-         {to}, or delete records up to there. `ottla log verify` looks for more"
+         them get CORRUPT_MESSAGE, all others are served. If another replica is in sync, the node copies \
+         them from there. Otherwise stop the node, and run `ottla log repair`, which gives them up and keeps all \
+         intact records. If you have a good copy of the file, put it in its place first, and add `--reread`"
     )
 }

@@ -102,7 +102,7 @@ impl<D: Disk> Log<D> {
         sometimes!(Rare: "a closed segment has neither an index nor a proof");
         let alarm = format!(
             "{}: its index is lost, and its batches are not all as they were written. Fetches of them get \
-             CORRUPT_MESSAGE. `ottla log repair --reread` accepts those that have a correct checksum",
+             CORRUPT_MESSAGE. `ottla log repair` keeps the intact ones",
             self.dir.segment_file(row.base, names::LOG).display()
         );
         if !alarms.contains(&alarm) {
@@ -381,7 +381,13 @@ pub(crate) async fn write_tags_last<D: Disk>(
         let path = dir.segment_file(base, suffix);
         match suffix == names::TAGS && !mutant!("STO-indexes/c") {
             true => files::replace(dir.disk(), &path, bytes).await?,
-            false => write_side_file(dir.disk(), &path, bytes).await?,
+            false => match write_side_file(dir.disk(), &path, bytes.clone()).await {
+                // A write to a part of an unreadable block fails. A new file has other blocks.
+                Err(error) if !is_full(&error) && !is_starved(&error) => {
+                    files::replace(dir.disk(), &path, bytes).await?;
+                }
+                written => written?,
+            },
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use types::{NextOffset, Offset};
 
 use crate::error::ReadError;
-use crate::format::state::{FaultyRange, SegmentRow};
+use crate::format::state::{FaultyRange, Losses, SegmentRow, StateFile};
 
 /// Separate ranges, oldest first.
 #[derive(Debug, Default)]
@@ -11,13 +11,15 @@ pub(crate) struct Damage {
     ranges: Vec<FaultyRange>,
     /// The end of the newest forgotten range.
     deleted_end: NextOffset,
+    pub(crate) losses: Losses,
 }
 
 impl Damage {
-    pub(crate) fn new(ranges: &[FaultyRange], deleted_end: NextOffset) -> Damage {
+    pub(crate) fn new(state: &StateFile) -> Damage {
         Damage {
-            ranges: ranges.to_vec(),
-            deleted_end,
+            ranges: state.faulty.clone(),
+            deleted_end: state.deleted_damage_end,
+            losses: state.losses,
         }
     }
 
@@ -42,6 +44,15 @@ impl Damage {
             self.ranges.sort_by_key(|range| range.from);
         }
         is_new
+    }
+
+    /// The log has no damage any more, and lacks the records of `lost` instead.
+    pub(crate) fn give_up(&mut self, lost: impl Iterator<Item = FaultyRange>) {
+        self.ranges.clear();
+        self.losses.records = (lost.chain(self.losses.records)).reduce(|a, b| FaultyRange {
+            from: a.from.min(b.from),
+            to: a.to.max(b.to),
+        });
     }
 
     /// Whether the segment has damaged records.
@@ -81,6 +92,7 @@ impl Damage {
     /// Removes ranges before the start of the log.
     pub(crate) fn forget_before(&mut self, log_start: Offset) {
         self.deleted_end = self.deleted_end(log_start);
+        (self.losses.records).take_if(|range| !log_start.is_before(range.to));
         self.ranges
             .retain(|range| range.to > log_start.end_before());
     }

@@ -160,10 +160,27 @@ impl<D: Disk> ForwardReader<D> {
         from: u64,
         after: Offset,
     ) -> Option<(u64, BatchHeader)> {
-        let mut at = from;
+        let (mut at, mut careful_to) = (from, 0);
         while at + HEADER_SIZE as u64 <= self.len {
-            let Ok(bytes) = self.bytes(at, WINDOW / 2).await else {
-                at = (at + 1).next_multiple_of(BLOCK);
+            // Near an unreadable block, the search takes the headers that begin in one block at a time.
+            let block_end = (at + 1).next_multiple_of(BLOCK);
+            let mut read = Err(io::ErrorKind::Other.into());
+            if at >= careful_to {
+                read = self.bytes(at, WINDOW / 2).await;
+                careful_to = if read.is_ok() {
+                    0
+                } else {
+                    at + WINDOW as u64 / 2
+                };
+            }
+            let rest = (block_end - at) as usize;
+            for len in [rest + HEADER_SIZE - 1, rest] {
+                if read.is_err() && len >= HEADER_SIZE {
+                    read = self.bytes(at, len).await;
+                }
+            }
+            let Ok(bytes) = read else {
+                at = block_end;
                 continue;
             };
             if bytes.len() < HEADER_SIZE {

@@ -14,8 +14,8 @@ use types::{NextOffset, Offset, mutant};
 use crate::dirs::directory::Directory;
 use crate::error::ReadError;
 use crate::format::index::SegmentIndex;
-use crate::format::names;
 use crate::format::state::SegmentRow;
+use crate::format::{bad_sectors, names};
 use crate::log::Log;
 use crate::read::read_ahead::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX, lock};
 use crate::read::read_history::ReadHistory;
@@ -149,18 +149,11 @@ impl<D: Disk> SegmentSource for LocalSource<D> {
         check: impl FnOnce(Bytes) -> Result<T, ReadError> + Clone + Send + 'static,
     ) -> Result<Result<T, ReadError>, SourceError> {
         let file = self.open().await?;
-        if let Ok(checked) = self.read_then(&file, &range, check.clone()).await? {
-            return Ok(Ok(checked));
-        }
-        // Try again with direct I/O, because the page cache can have an older version of the file.
-        let path = self.dir.segment_file(self.layout.row.base, names::LOG);
-        let direct = OpenOptions::READ.mode(OpenMode::Direct);
-        let opened = self.dir.disk().open(&path, direct).await;
-        self.check_not_replaced()?;
-        match opened {
-            Ok(direct) => self.read_then(&direct, &range, check).await,
-            Err(error) if is_starved(&error) => Err(SourceError::Starved),
-            Err(_) => self.read_then(&file, &range, check).await,
+        match self.read_then(&file, &range, check.clone()).await {
+            Ok(Err(_)) | Err(SourceError::Io(_)) => {
+                Box::pin(self.read_again(file, range, check)).await
+            }
+            read => read,
         }
     }
 
@@ -282,15 +275,55 @@ impl<D: Disk> LocalSource<D> {
         range: &Range<u32>,
         check: impl FnOnce(Bytes) -> T + Send + 'static,
     ) -> Result<T, SourceError> {
-        let (from, to) = (range.start, range.end);
-        let block = OpenMode::ALIGNMENT as u32;
-        let (start, skip) = (from - from % block, (from % block) as usize);
-        let len = to.saturating_sub(start).next_multiple_of(block) as usize;
+        let (start, len, cut) = blocks_of(range);
         let (deferred, file) = (self.dir.deferred(), file.for_class(IoClass::Read));
-        let read = deferred.read_then(&file, self.layout.row.base, start, len, move |bytes| {
-            let end = (to.saturating_sub(start) as usize).min(bytes.len());
-            check(bytes.slice(skip.min(end)..end))
-        });
+        let check = move |bytes| check(cut(bytes));
+        let read = deferred.read_then(&file, self.layout.row.base, start, len, check);
         read.await.map_err(|error| self.io(&error))
     }
+
+    /// After a failed read or check. It uses direct I/O, because the page cache can have an older version of the
+    /// file, and can fail for the neighbours of a bad sector, too.
+    async fn read_again<T>(
+        &self,
+        file: D::File,
+        range: Range<u32>,
+        check: impl FnOnce(Bytes) -> Result<T, ReadError>,
+    ) -> Result<Result<T, ReadError>, SourceError> {
+        let (disk, base) = (self.dir.disk(), self.layout.row.base);
+        let path = self.dir.segment_file(base, names::LOG);
+        let opened = disk
+            .open(&path, OpenOptions::READ.mode(OpenMode::Direct))
+            .await;
+        self.check_not_replaced()?;
+        let file = match opened {
+            Err(error) if is_starved(&error) => return Err(SourceError::Starved),
+            opened => opened.unwrap_or(file).for_class(IoClass::Read),
+        };
+        let (start, len, cut) = blocks_of(&range);
+        let read =
+            |at: u64, len| (self.dir.deferred()).read_then(&file, base, at as u32, len, |it| it);
+        let read = bad_sectors::read_around(disk, &path, (start.into(), len), read).await;
+        let read = read.map_err(|error| self.io(&error))?;
+        let mut checked = check(cut(read.bytes));
+        if let (Err(ReadError::Faulty { reason, .. }), true) = (&mut checked, read.has_bad_blocks) {
+            *reason = "the disk cannot read a sector there";
+        }
+        Ok(checked)
+    }
+}
+
+/// The start and the length of the whole blocks around `range`, and a function that cuts `range` out of them.
+fn blocks_of(range: &Range<u32>) -> (u32, usize, impl FnOnce(Bytes) -> Bytes + Send + use<>) {
+    let block = OpenMode::ALIGNMENT as u32;
+    let start = range.start - range.start % block;
+    let (skip, end) = (
+        (range.start - start) as usize,
+        range.end.saturating_sub(start) as usize,
+    );
+    let cut = move |bytes: Bytes| {
+        let end = end.min(bytes.len());
+        bytes.slice(skip.min(end)..end)
+    };
+    (start, end.next_multiple_of(block as usize), cut)
 }

@@ -2,8 +2,10 @@
 
 pub mod dump;
 pub mod repair;
+mod salvage;
 pub mod verify;
 
 pub use dump::{BatchRow, DumpOptions, RecordRow, Row, dump};
 pub use repair::{Action, RepairOptions, Repaired, repair};
+pub use salvage::GivenUp;
 pub use verify::{Finding, Severity, verify};

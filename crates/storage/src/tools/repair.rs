@@ -1,23 +1,22 @@
 //! Repairs a log without a broker, by opening it once: cuts off torn tails, marks damage, and
-//! rebuilds index files. Damaged records cannot be restored.
+//! rebuilds index files. Damaged records cannot be restored, but they can be [given up](super::salvage).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::{Disk, Wall};
-use types::NextOffset;
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dirs::dir::LogDir;
 use crate::dirs::directory::Directory;
-use crate::dirs::log_dir::parse_dir_name;
+use crate::dirs::log_dir::{parse_dir_name, read_state};
 use crate::error::StorageError;
 use crate::format::files;
 use crate::format::names;
-use crate::format::state::StateFile;
 use crate::log::Log;
 use crate::recovery::expectation::Trust;
 use crate::recovery::open::{Recovered, read_metadata};
+use crate::tools::salvage::GivenUp;
 use crate::tools::verify::{Severity, Verified, verify};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +27,8 @@ pub enum Action {
     Recover,
     /// Forgets all known damage and reads all batches again.
     Reread,
+    /// Removes the damaged records, and keeps the intact ones before and after them.
+    GiveUp,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +39,9 @@ pub struct RepairOptions {
     /// copies. This accepts all batches with a correct checksum and fitting offsets, without a
     /// proof that they belong to this log.
     pub reread: bool,
+    /// Give up what stays damaged. The metadata log is left as it is, because each of its records needs all
+    /// earlier ones.
+    pub give_up: bool,
 }
 
 /// The result of a repair or a dry run.
@@ -48,6 +52,7 @@ pub struct Repaired {
     pub actions: Vec<Action>,
     /// The result of the recovery. `None` for a dry run.
     pub recovered: Option<Recovered>,
+    pub given_up: GivenUp,
 }
 
 /// Repairs the log in `dir`, which is named `topic-partition`.
@@ -86,14 +91,21 @@ pub async fn repair<D: Disk>(
     if options.reread {
         actions.push(Action::Reread);
     }
+    let identity = identity_of(disk, dir).await;
+    let is_metadata = identity.as_ref().is_ok_and(LogIdentity::is_metadata);
+    let gives_up = options.give_up && !is_metadata;
+    if gives_up && !before.is_sound() {
+        actions.push(Action::GiveUp);
+    }
     if options.dry_run {
         return Ok(Repaired {
             before,
             actions,
             recovered: None,
+            given_up: GivenUp::default(),
         });
     }
-    let identity = identity_of(disk, dir).await?;
+    let identity = identity?;
     let remove = async |path: PathBuf| {
         files::remove(disk, &path)
             .await
@@ -108,43 +120,45 @@ pub async fn repair<D: Disk>(
     // Without these files, recovery checks everything.
     remove(dir.join(names::CLEAN)).await?;
     remove(dir.join(names::CHECKPOINT)).await?;
-    let open = async |trust| {
-        let dir = Arc::new(Directory::new(
-            disk.clone(),
-            dir.to_path_buf(),
-            identity.clone(),
-        ));
-        let (mut log, mut recovered) = Log::open_with(dir, config.clone(), trust, now).await?;
-        log.check_indexes(&mut recovered.alarms).await?;
-        if options.reread && trust == Trust::Proof {
-            // The second open replays the log from its first segment.
-            log.flush().await?;
-            let first = log.segments.rows().next().map(|row| row.base);
-            let first = NextOffset(first.unwrap_or(log.segments.active().base()));
-            log.save_deleted_producers(first, first).await?;
-        }
-        log.close(&recovered.state).await?;
-        Ok(recovered)
+    let config = LogConfig {
+        accepts_unreadable_end: gives_up,
+        ..config
     };
-    let mut recovered = open(Trust::Proof).await?;
+    let open = async |trust| {
+        let dir = Directory::new(disk.clone(), dir.to_path_buf(), identity.clone());
+        let opened = Log::open_with(Arc::new(dir), config.clone(), trust, now).await;
+        let (mut log, mut recovered) = opened?;
+        log.check_indexes(&mut recovered.alarms).await?;
+        Ok::<_, StorageError>((log, recovered))
+    };
+    let (mut log, mut recovered) = open(Trust::Proof).await?;
     if options.reread {
+        let losses = log.damage.losses;
+        log.close(&recovered.state).await?;
         // The first open needs this file to tell a torn tail from damage.
         remove(dir.join(names::STATE)).await?;
-        recovered = open(Trust::Checksums).await?;
+        (log, recovered) = open(Trust::Checksums).await?;
+        log.damage.losses = losses;
     }
+    let mut given_up = GivenUp::default();
+    let is_damaged =
+        !before.is_sound() || !log.faulty().is_empty() || log.lost_producers().is_some();
+    if gives_up && is_damaged {
+        given_up = log.salvage(&mut recovered.state, now).await?;
+        given_up.producers = log.damage.losses.producers.take().is_some();
+        recovered.faulty = log.faulty().to_vec();
+    }
+    log.close(&recovered.state).await?;
     Ok(Repaired {
         before,
         actions,
         recovered: Some(recovered),
+        given_up,
     })
 }
 
 async fn identity_of<D: Disk>(disk: &D, dir: &Path) -> Result<LogIdentity, StorageError> {
-    let path = dir.join(names::STATE);
-    let bytes = files::read_whole(disk, &path)
-        .await
-        .map_err(StorageError::io(&path))?;
-    if let Some(state) = bytes.and_then(|bytes| StateFile::decode(&bytes).ok()) {
+    if let Some(state) = read_state(disk, dir).await? {
         return Ok(state.identity);
     }
     let name = dir

@@ -10,11 +10,11 @@ use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::error::StorageError;
 use crate::format::claims::Claims;
-use crate::format::files;
 use crate::format::index::{IndexBuilder, decode_offsets, decode_times, decode_txns};
 use crate::format::names::{self, parse_segment_file, segment_file};
 use crate::format::producer_snapshot;
 use crate::format::state::{CleanMarker, Mark, StateFile};
+use crate::format::{bad_sectors, files};
 use crate::recovery::open::read_metadata;
 use crate::segment::forward_reader::ForwardReader;
 use crate::write::journal::{Journal, User, find_losses};
@@ -90,7 +90,7 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
         }
         match parse_segment_file(&entry.name) {
             Some((base, names::LOG)) => segments.push(base),
-            Some((_, names::SNAPSHOT)) => snapshots.push(entry.name.clone()),
+            Some((at, names::SNAPSHOT)) => snapshots.push(at),
             _ => {}
         }
         if entry.name.ends_with(names::TEMPORARY) {
@@ -169,17 +169,52 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
     if let Some(state) = &state {
         look_in_journal(disk, dir, state, holes, &mut out).await;
     }
-    for name in snapshots {
-        let bytes = files::read_whole(disk, &dir.join(&name)).await;
-        let whole = bytes
-            .ok()
-            .flatten()
-            .is_some_and(|bytes| producer_snapshot::decode(&bytes).is_some());
-        if !whole {
-            out.add(Severity::Rebuildable, &name, "fails its checksum");
+    verify_snapshots(disk, dir, &snapshots, state.as_ref(), &mut out).await;
+    Ok(out)
+}
+
+/// A snapshot can be rebuilt, unless it is the only one that knows the producers of deleted batches.
+async fn verify_snapshots<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    snapshots: &[i64],
+    state: Option<&StateFile>,
+    out: &mut Verified,
+) {
+    let mut intact = Vec::new();
+    for at in snapshots {
+        let name = segment_file(*at, names::SNAPSHOT);
+        match files::read_whole(disk, &dir.join(&name)).await {
+            Ok(Some(bytes)) if producer_snapshot::decode(&bytes).is_some() => intact.push(*at),
+            Ok(_) => out.add(Severity::Rebuildable, &name, "fails its checksum"),
+            Err(error) => out.add(Severity::Rebuildable, &name, error.to_string()),
         }
     }
-    Ok(out)
+    let Some(state) = state else { return };
+    let active = state.recovery.segment;
+    let newest = |all: &[i64]| {
+        all.iter()
+            .copied()
+            .filter(|at| *at <= active)
+            .max()
+            .unwrap_or(0)
+    };
+    let needed = newest(snapshots).max(state.snapshot.0);
+    let first = state.segments.first().map_or(active, |row| row.base);
+    let is_lost = newest(&intact) < needed.min(first).min(state.log_start.0);
+    let lost_to = (state.losses.producers)
+        .map(|it| it.to.0)
+        .or(is_lost.then_some(first));
+    if let Some(to) = lost_to.filter(|to| *to > state.ages.expired_end.0) {
+        let what = format!(
+            "the producers of deleted records before offset {to} are lost, so a late retry can be appended twice"
+        );
+        out.add(
+            Severity::Damage,
+            &segment_file(needed, names::SNAPSHOT),
+            what,
+        );
+    }
 }
 
 /// Checks the journals that a stopped node has left in its log directory.
@@ -223,7 +258,7 @@ async fn look_in_journal<D: Disk>(
 }
 
 async fn read_state<D: Disk>(disk: &D, dir: &Path, out: &mut Verified) -> Option<StateFile> {
-    match files::read_whole(disk, &dir.join(names::STATE)).await {
+    match bad_sectors::read_whole(disk, &dir.join(names::STATE)).await {
         Ok(Some(bytes)) => match StateFile::decode(&bytes) {
             Ok(state) => return Some(state),
             Err(reason) => out.add(Severity::Rebuildable, names::STATE, reason),
@@ -304,7 +339,8 @@ async fn verify_segment<D: Disk>(
     let path = dir.join(&name);
     let mut holes = Holes::new();
     let opened = async {
-        let file = disk.open(&path, OpenOptions::READ).await?;
+        // The page cache can hide a bad sector, and can fail for its neighbours, too.
+        let file = files::open_direct(disk, &path).await?;
         file.len().await.map(|len| (file, len))
     };
     let (file, len) = match opened.await {
@@ -342,11 +378,15 @@ async fn verify_segment<D: Disk>(
     let mut expected = Offset(base);
     let mut broken = false;
     while at < size {
-        let header = source.header(at).await.ok().flatten();
-        let whole = match header.filter(|header| at + header.total_size() as u64 <= size) {
-            Some(header) => matches!(source.valid_batch(at, &header).await, Ok(Some(_))),
-            None => false,
+        let header = source.header(at).await;
+        let batch = match &header {
+            Ok(Some(header)) if at + header.total_size() as u64 <= size => {
+                source.valid_batch(at, header).await
+            }
+            _ => Ok(None),
         };
+        let is_unreadable = header.is_err() || batch.is_err();
+        let (header, whole) = (header.ok().flatten(), matches!(batch, Ok(Some(_))));
         let in_place = |header: &BatchHeader| {
             header.leader_epoch >= *epoch
                 && if dense && !broken {
@@ -383,6 +423,7 @@ async fn verify_segment<D: Disk>(
         let next = source.find_batch(at + 1, Offset(expected.0 - 1)).await;
         let next = next.filter(|(position, _)| *position < size);
         let what = match (&header, whole) {
+            _ if is_unreadable => "a batch that the disk cannot read".to_owned(),
             (Some(header), true) => {
                 format!("a batch of another place: offset {}", header.base_offset)
             }

@@ -200,7 +200,8 @@ impl<D: Disk> Log<D> {
             gaps_copy: (std::mem::take(&mut self.upkeep.new_gap) || !swaps.is_empty())
                 .then(|| log_start::encode(start.offset(), gaps_to)),
             snapshots,
-            has_closed_segments: !self.segments.closed().is_empty(),
+            syncs_snapshots: !self.segments.closed().is_empty()
+                || (self.snapshots).waits_for_state(NextOffset(self.segments.active().base())),
             state: (is_state_changed && seals == 0).then(|| self.state_at(durable).encode().into()),
             start: (start.wanted() > start.offset())
                 .then(|| (start.wanted(), log_start::encode(start.wanted(), gaps_to))),

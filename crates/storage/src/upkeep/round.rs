@@ -22,9 +22,9 @@ pub(crate) struct Round {
     /// The new file `log-start`, if the segments from compaction or new batches have gaps.
     pub(super) gaps_copy: Option<Bytes>,
     pub(super) snapshots: Vec<(PathBuf, ProducerState)>,
-    /// Whether there are closed segments, which may be deleted once a snapshot counts as written.
-    /// Without any, the name of a snapshot becomes durable when the first one is closed.
-    pub(super) has_closed_segments: bool,
+    /// Once a snapshot counts as written, closed segments may be deleted, and `log-state` may name it.
+    /// If neither can happen, its name becomes durable when the first segment is closed.
+    pub(super) syncs_snapshots: bool,
     pub(super) state: Option<Bytes>,
     /// The new start of the log, and its file `log-start`.
     pub(super) start: Option<(Offset, Bytes)>,
@@ -87,7 +87,7 @@ impl Round {
                 .await;
             let written = files::replace(dir.disk(), path, bytes).await;
             written.map_err(step("writing a snapshot"))?;
-            if self.has_closed_segments && !mutant!("OWN-b100176/b") {
+            if self.syncs_snapshots && !mutant!("OWN-b100176/b") {
                 sync_dir(dir).await?;
             }
             completed.snapshots += 1;

@@ -8,7 +8,7 @@
 //! of that segment, even if all its records are deleted. So code that closes a segment must ask for
 //! a snapshot after it.
 //!
-//! A truncation or a repair can go back before both snapshots. It first saves what they know of deleted
+//! A truncation, or a recovery without `log-state`, can go back before both snapshots. It first saves what they know of deleted
 //! segments, because no replay brings that back.
 
 use std::path::PathBuf;
@@ -47,6 +47,21 @@ impl Snapshots {
     /// Whether there is a snapshot at `at`.
     pub(crate) fn has(&self, at: NextOffset) -> bool {
         self.kept.contains(&at)
+    }
+
+    pub(crate) fn kept(&self) -> &[NextOffset] {
+        &self.kept
+    }
+
+    /// The offset of the newest written snapshot that is not after `end`, or 0.
+    pub(crate) fn newest_up_to(&self, end: NextOffset) -> NextOffset {
+        let newest = self.kept.iter().rfind(|at| **at <= end);
+        newest.copied().unwrap_or_default()
+    }
+
+    /// Whether `log-state` will name a waiting snapshot, if the active segment starts at `active`.
+    pub(crate) fn waits_for_state(&self, active: NextOffset) -> bool {
+        active > NextOffset(0) && self.waiting.iter().any(|(at, _, _)| *at <= active)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -125,7 +140,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Returns `None` if the snapshot is damaged.
+    /// Returns `None` if the snapshot is damaged or missing.
     pub(crate) async fn read_snapshot(
         &self,
         at: NextOffset,
@@ -133,8 +148,10 @@ impl<D: Disk> Log<D> {
         let name = names::segment_file(at.0, names::SNAPSHOT);
         let bytes = match self.dir.read(&name).await {
             Err(error) if error.is_starved() || mutant!("STO-31/b") => return Err(error),
-            read => read.ok().flatten().unwrap_or_default(),
+            Err(_) => self.dir.read_around_bad_sectors(&name).await?,
+            Ok(bytes) => bytes,
         };
+        let bytes = bytes.unwrap_or_default();
         let restored = (self.dir).compute(bytes.len(), move || producer_snapshot::restore(&bytes));
         Ok(restored.await)
     }

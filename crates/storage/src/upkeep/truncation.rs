@@ -26,7 +26,7 @@ use crate::format::index;
 use crate::format::names;
 use crate::format::producer_snapshot;
 use crate::format::proof::{Waypoint, Waypoints};
-use crate::format::state::{Mark, SegmentRow, StateFile, Truncation};
+use crate::format::state::{Losses, Mark, SegmentRow, StateFile, Truncation};
 use crate::log::{Health, Log};
 use crate::recovery::open::{Listing, Recovered};
 use crate::upkeep::ages::Ages;
@@ -254,6 +254,7 @@ impl<D: Disk> Log<D> {
             range.to = range.to.min(end.offset);
             range.from.is_before(range.to)
         });
+        (state.losses.records).take_if(|range| !range.from.is_before(end.offset));
         if !mutant!("CMP-06") {
             state.compacted = state.compacted.min(end.offset.position());
         }
@@ -275,6 +276,8 @@ impl<D: Disk> Log<D> {
             epochs: Vec::new(),
             faulty: Vec::new(),
             deleted_damage_end: NextOffset(0),
+            losses: Losses::default(),
+            snapshot: NextOffset(0),
             ages: Ages::default(),
             compacted: Offset(0),
             gaps_to: NextOffset(0),

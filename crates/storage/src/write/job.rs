@@ -716,7 +716,7 @@ impl<D: Disk> Syncing<D> {
     pub(crate) async fn run(&mut self) -> Result<(), Failure> {
         if let Some(claim) = &self.claim {
             let is_metadata = self.dir.identity().is_metadata() && !types::mutant!("OWN-6637e");
-            if is_metadata || claim.lacks_digests() {
+            if is_metadata || claim.lacks_digests() || claim.confirmed.position == 0 {
                 let kind = if is_metadata {
                     SyncKind::Urgent
                 } else {
@@ -738,14 +738,20 @@ impl<D: Disk> Syncing<D> {
 
     /// Takes a second round trip, and leaves recovery no doubt: what a claim names was durable, and
     /// everything else was not acknowledged. A node cannot start with a doubt about its metadata,
-    /// and a claim that lacks digests could not resolve one.
+    /// and a claim that lacks digests could not resolve one. After the first sync of a segment, a
+    /// deleted file would look like one that a crash has taken. That sync needs the directory anyway.
     async fn sync_before_claim(&mut self, kind: SyncKind) -> Result<(), Failure> {
         let data = self.data.clone().expect("a claim is about a file");
-        let synced = data.for_class(self.dir.write_class()).sync(kind).await;
-        synced.map_err(sync("syncing batches"))?;
-        if self.dir_dirty {
-            sync_dir(&self.dir).await?;
-        }
+        let names = async {
+            match self.dir_dirty && !types::mutant!("STO-48") {
+                true => sync_dir(&self.dir).await,
+                false => Ok(()),
+            }
+        };
+        let data = data.for_class(self.dir.write_class());
+        let (data, names) = future::join(data.sync(kind), names).await;
+        data.map_err(sync("syncing batches"))?;
+        names?;
         if let Some(claim) = &mut self.claim {
             claim.confirmed = claim.intended;
         }

@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
 use ottla_storage::dir::LogDir;
-use ottla_storage::tools::{RepairOptions, repair};
 use ottla_storage::{
     AppendError, FaultyRange, Goal, Health, JobError, LogConfig, LogIdentity, ReadError,
     StorageError,
@@ -757,27 +756,17 @@ fn an_unreadable_end_keeps_the_log_closed_until_somebody_gives_it_up() {
         "{told}"
     );
     assert_eq!(disk.read(&segment(0)), before, "evidence stays");
-    // The message asks for this: a copy with zeros.
-    disk.unreadable(&segment(0), None);
-    disk.damage(&segment(0), |bytes| bytes[block..].fill(0));
-    let (_, unproven) = open(&disk, &config).unwrap();
-    assert_eq!(
-        unproven.faulty[0].from,
-        Offset(0),
-        "the proof was in the claims"
-    );
-    let reread = RepairOptions {
-        dry_run: false,
-        reread: true,
-    };
-    now(repair(&disk, &dir(), config.clone(), Wall(0), reread)).unwrap();
+    // The message asks for this.
+    let given_up = crate::salvage::give_up(&disk, &config, false)
+        .unwrap()
+        .given_up;
     let (log, recovered) = open(&disk, &config).unwrap();
     let whole = (0..10).take_while(|number| position(&all, number + 1) <= block);
     let (from, to) = (whole.clone().count(), whole.count() + 1);
     // The damaged range has the batch that is partly there. Later ones are unknown.
     let (from, to) = (Offset(from as i64), NextOffset(to as i64));
-    assert_eq!(recovered.faulty, [FaultyRange { from, to }]);
-    assert_eq!(recovered.log_end, to);
+    assert_eq!(given_up.records, [FaultyRange { from, to }]);
+    assert_eq!((recovered.log_end, recovered.faulty), (to, vec![]));
     for (base, _, stored) in all.iter().take_while(|(base, ..)| *base < from) {
         let read = log.read(*base, to, 1, true).unwrap();
         assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);

@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod bad_sectors;
 mod checkpoints;
 mod closed_segments;
 mod compaction;
@@ -32,6 +33,7 @@ mod mutants;
 mod read_ahead;
 mod relocation;
 mod retention;
+mod salvage;
 mod stored_ages;
 mod transactions;
 mod unknown_outcomes;

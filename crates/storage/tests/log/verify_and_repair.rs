@@ -22,6 +22,18 @@ fn repaired(disk: &MemDisk, config: &LogConfig, options: RepairOptions) -> Repai
     now(repair(disk, &dir(), config.clone(), Wall(0), options)).unwrap()
 }
 
+/// A repair finds the cluster of a log there, if the log has lost its state.
+pub fn write_meta_properties(disk: &MemDisk) {
+    let cluster = identity().cluster_id.unwrap();
+    let meta = format!("version=1\ncluster.id={cluster}\nnode.id=1\ndirectory.id={cluster}\n");
+    now(async {
+        let path = Path::new("/data/meta.properties");
+        let file = disk.open(path, OpenOptions::CREATE).await?;
+        file.write_at(0, vec![meta.into()]).await
+    })
+    .unwrap();
+}
+
 #[test]
 fn verify_and_repair_of_a_damaged_log() {
     let config = small();
@@ -173,14 +185,7 @@ fn a_good_copy_brings_damaged_records_back() {
 fn a_log_whose_state_is_lost_is_repaired_as_its_own() {
     let config = small();
     let (disk, _) = ten(&config);
-    let cluster = identity().cluster_id.unwrap();
-    let meta = format!("version=1\ncluster.id={cluster}\nnode.id=1\ndirectory.id={cluster}\n");
-    now(async {
-        let path = Path::new("/data/meta.properties");
-        let file = disk.open(path, OpenOptions::CREATE).await?;
-        file.write_at(0, vec![meta.into()]).await
-    })
-    .unwrap();
+    write_meta_properties(&disk);
     disk.damage(&dir().join("log-state"), |bytes| bytes[30] ^= 1);
     repaired(&disk, &config, RepairOptions::default());
     let (log, recovered) = open(&disk, &config).unwrap();
@@ -197,8 +202,10 @@ fn verify_tells_a_damaged_last_batch_from_a_torn_one() {
     let is_sound_after = |change: fn(&mut Vec<u8>)| {
         let disk = MemDisk::default();
         let mut log = common::create(&disk, &config());
-        common::append(&mut log, &common::batch(1, 1, 2_000, 0), 0);
-        flush(&mut log, true);
+        for size in [10, 2_000] {
+            common::append(&mut log, &common::batch(1, 1, size, 0), 0);
+            flush(&mut log, true);
+        }
         disk.damage(&segment(0), change);
         let is_sound = now(verify(&disk, &dir())).unwrap().is_sound();
         assert_eq!(

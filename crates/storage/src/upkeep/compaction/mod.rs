@@ -40,6 +40,7 @@ mod replace;
 mod rewriter;
 
 pub(crate) use cursor::Cursor;
+pub(crate) use draft::{Draft, Limits};
 pub use filter::{Decision, Filter};
 pub use pass::{Pass, Replacement, Stats};
 pub(crate) use replace::Compacted;
