@@ -40,6 +40,23 @@ tests:
       - {expr: 'count(ALERTS{alertname="CommittedRecordsKept", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="UnusableReplicas", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="MetricsAreMissing", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+  - name: a client fills one node, and another node has loaded too much
+    interval: 1m
+    input_series:
+      - {series: 'ottla_client_state_used_bytes{job="ottla", instance="1"}', values: 75x10}
+      - {series: 'ottla_client_state_used_bytes{job="ottla", instance="2"}', values: 70x10}
+      - {series: 'ottla_client_state_used_bytes{job="ottla", instance="3"}', values: 10x10}
+      - {series: 'ottla_client_state_budget_bytes{job="ottla", instance="1"}', values: 100x10}
+      - {series: 'ottla_client_state_budget_bytes{job="ottla", instance="2"}', values: 100x10}
+      - {series: 'ottla_client_state_budget_bytes{job="ottla", instance="3"}', values: 100x10}
+      - {series: 'ottla_client_state_holder_bytes{job="ottla", instance="1", client_id="faulty"}', values: 70x10}
+      - {series: 'ottla_client_state_holder_bytes{job="ottla", instance="1", client_id="sound"}', values: 5x10}
+      - {series: 'ottla_client_state_refusals_total{job="ottla", instance="1"}', values: 0+9x10}
+    promql_expr_test:
+      - expr: 'count by (instance, client_id) (ALERTS{alertname="ClientStateHigh", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples: [{labels: '{instance="1", client_id="faulty"}', value: 1}, {labels: '{instance="2"}', value: 1}]
+      - {expr: 'count(ALERTS{alertname="ClientStateRefused", alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
   - name: a disk fills up, and somebody guesses passwords
     interval: 1m
     input_series:

@@ -171,8 +171,11 @@ const ADVICE: &[Advice] = advice! {
         "The broker has assigned a member id. The member must join again with it.",
         "Clients do this by themselves.";
     GROUP_MAX_SIZE_REACHED:
-        "The group already has `group.max.size` members.",
-        "Run fewer consumers, or raise the limit.";
+        "The group already has `group.max.size` members. Or the node has no memory for more groups and members of this client (ottla.client.state.bytes).",
+        "Run fewer consumers, or raise the limit. `ottla cluster health` says whether a node is at its budget.";
+    INVALID_COMMIT_OFFSET_SIZE:
+        "The offsets do not fit into one batch (message.max.bytes). Or the node has no memory for more offsets of this client (ottla.client.state.bytes).",
+        "Commit fewer offsets at a time, and reuse group ids. `ottla cluster health` says whether a node is at its budget.";
     FENCED_INSTANCE_ID:
         "Another consumer with the same `group.instance.id` has replaced this one.",
         "Give each consumer its own `group.instance.id`.";
@@ -186,8 +189,8 @@ const ADVICE: &[Advice] = advice! {
         "The topic was deleted, and perhaps created again with another id; or this broker does not know it yet.",
         "Clients update their metadata and try again.";
     THROTTLING_QUOTA_EXCEEDED:
-        "Topics or partitions are created or deleted faster than the quota allows.",
-        "Try again after the time that the broker names.";
+        "Topics or partitions are created or deleted faster than the quota allows. Or the node has no memory for more producers and transactional ids of this client (ottla.client.state.bytes).",
+        "Try again later, and reuse producers. `ottla cluster health` says whether a node is at its budget.";
 };
 
 #[cfg(test)]

@@ -89,6 +89,9 @@ pub struct Limits {
     pub journal_bytes: u64,
     /// How far it grows with many busy logs (`ottla.disk.journal.max.bytes`).
     pub journal_bytes_max: u64,
+    /// Coordinators wait with their load while the state of clients takes more memory than this, and more than
+    /// `ottla.client.state.bytes`.
+    pub loaded_state_bytes_max: usize,
     /// Largest segment, whatever a topic's settings say. Kafka lets no topic have small ones; tests of
     /// what happens between segments want them.
     pub segment_bytes_max: u32,
@@ -123,6 +126,7 @@ impl Default for Limits {
             believes_clock: false,
             journal_bytes: 128 * 1024 * 1024,
             journal_bytes_max: 1024 * 1024 * 1024,
+            loaded_state_bytes_max: usize::MAX,
             segment_bytes_max: u32::MAX,
         }
     }

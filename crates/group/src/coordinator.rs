@@ -14,6 +14,7 @@ use types::{Mono, Now, ProducerId};
 
 use crate::classic::{ClassicGroup, GroupState, Turn};
 use crate::config::GroupConfig;
+use crate::footprint::group_bytes;
 use crate::incremental::{AnyGroup, Live};
 use crate::pending::PendingOffsets;
 use crate::record::Record;
@@ -22,6 +23,7 @@ use crate::retention::{Deletion, ExpiryPass};
 use crate::share::Job;
 use crate::stored::{StoredGroup, replay};
 use crate::timers::{Timer, Timers};
+use crate::trim::TrimPass;
 
 /// The size of a batch without its records.
 const BATCH_OVERHEAD: usize = 128;
@@ -40,6 +42,8 @@ pub struct GroupCoordinator {
     /// The highest state epoch of the share groups whose deletion is still in the log.
     pub(crate) deleted_state_epoch: i32,
     replayed: u64,
+    /// The memory of `groups`.
+    pub(crate) stored_bytes: usize,
     pub(crate) clock_lead_ms: i64,
 }
 
@@ -63,6 +67,9 @@ pub struct Soft {
     pub(crate) timers: Timers,
     pub(crate) expiry: Option<ExpiryPass>,
     pub(crate) deletions: VecDeque<Deletion>,
+    pub(crate) trim: TrimPass,
+    /// The groups whose soft state the last decision may have changed.
+    pub(crate) touched: Vec<Str>,
 }
 
 /// A group of any type.
@@ -87,6 +94,7 @@ impl GroupCoordinator {
             pending: PendingOffsets::default(),
             deleted_state_epoch: 0,
             replayed: 0,
+            stored_bytes: 0,
             clock_lead_ms: 0,
         }
     }
@@ -129,6 +137,11 @@ impl GroupCoordinator {
             timers += group.check(logged);
         }
         assert_eq!(timers, soft.timers.len(), "every timer belongs to a group");
+        let bytes = self
+            .groups
+            .iter()
+            .map(|(id, it)| group_bytes(id) + it.bytes);
+        assert_eq!(self.stored_bytes, bytes.sum::<usize>());
         for (group_id, stored) in &self.groups {
             assert!(!stored.is_nothing());
             let types = [
@@ -253,6 +266,7 @@ impl GroupCoordinator {
         act: impl FnOnce(&mut ClassicGroup, &mut Turn<'_>) -> T,
     ) -> Option<T> {
         let group = soft.groups.get_mut(group_id)?;
+        soft.touched.push(group.group_id().clone());
         let mut turn = Turn {
             config: &self.config,
             now,
@@ -326,6 +340,7 @@ impl StateMachine for GroupCoordinator {
             soft.rng.is_some(),
             "activate comes before the first request"
         );
+        soft.touched.clear();
         let with = With {
             core: self,
             soft,
@@ -336,6 +351,7 @@ impl StateMachine for GroupCoordinator {
     }
 
     fn tick(&self, soft: &mut Soft, now: Now, out: &mut Out) {
+        soft.touched.clear();
         // One decision is one batch. Timers that do not fit are handled in the next tick.
         let mut room = self.config.batch_bytes_max / 2;
         while let Some(timer) = soft.timers.pop_due(now.mono) {
@@ -355,15 +371,23 @@ impl StateMachine for GroupCoordinator {
         if out.records.is_empty() {
             self.continue_expiry(soft, now, &mut room, out);
         }
+        if out.records.is_empty() {
+            self.continue_trim(soft, now, &mut room, out);
+        }
     }
 
     fn deadline(&self, soft: &Soft) -> Option<Mono> {
         let deletions = (!soft.deletions.is_empty()).then_some(Mono(0));
         let expiry = soft.expiry.as_ref().map(ExpiryPass::due);
-        [soft.timers.next(), deletions, expiry]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            soft.timers.next(),
+            deletions,
+            expiry,
+            self.trim_deadline(soft),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     fn activate(&self, soft: &mut Soft, now: Now, out: &mut Out) {
@@ -400,6 +424,7 @@ impl StateMachine for GroupCoordinator {
                 }
             });
         }
+        soft.touched = Vec::new();
         debug!(
             groups = self.groups.len(),
             live = soft.groups.len(),
@@ -413,7 +438,7 @@ impl StateMachine for GroupCoordinator {
             self.deleted_state_epoch = self.deleted_state_epoch.max(epoch);
         }
         self.pending.supersede(record);
-        replay(&mut self.groups, record);
+        replay(&mut self.groups, &mut self.stored_bytes, record);
     }
 
     fn replay_pending(&mut self, producer_id: ProducerId, record: &Record) {
@@ -422,7 +447,7 @@ impl StateMachine for GroupCoordinator {
 
     fn end_transaction(&mut self, producer_id: ProducerId, committed: bool) {
         for record in self.pending.end(producer_id, committed) {
-            replay(&mut self.groups, &record);
+            replay(&mut self.groups, &mut self.stored_bytes, &record);
         }
     }
 }

@@ -43,12 +43,17 @@ mod subscription;
 mod timers;
 
 mod retention;
+mod trim;
 mod usage;
+
+mod demand;
+mod footprint;
 
 pub use classic::{ClassicView, GroupState, MemberView};
 pub use config::GroupConfig;
 pub use consumer::{Consumer, TopicFilter};
 pub use coordinator::{GroupCoordinator, Soft};
+pub use footprint::HeapBytes;
 pub use incremental::{Change, Current, Group, MemberState, Protocol};
 pub use placement::partition_for;
 pub use record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use protocol::Str;
 use types::TimestampMs;
 
+use crate::footprint::{offset_bytes, topic_bytes};
 use crate::record::OffsetAndMetadata;
 
 type Partitions = BTreeMap<i32, Box<OffsetAndMetadata>>;
@@ -34,35 +35,56 @@ impl Offsets {
             .unwrap_or(TimestampMs::NONE)
     }
 
-    /// Copies the data, so that the request or the log block can be freed.
-    pub(crate) fn insert(&mut self, topic: &Str, partition: i32, value: &OffsetAndMetadata) {
+    pub(crate) fn has_topic(&self, topic: &str) -> bool {
+        self.place_of(topic).is_ok()
+    }
+
+    /// Copies the data, so that the request or the log block can be freed. Returns the memory that this frees, and
+    /// the memory that it takes.
+    pub(crate) fn insert(
+        &mut self,
+        topic: &Str,
+        partition: i32,
+        value: &OffsetAndMetadata,
+    ) -> (usize, usize) {
         let value = OffsetAndMetadata {
             metadata: value.metadata.detached(),
             ..*value
         };
+        let (mut freed, mut added) = (0, offset_bytes(&value.metadata));
         let place = self.place_of(topic).unwrap_or_else(|place| {
             if self.topics.is_empty() {
                 self.topics.reserve_exact(1);
             }
             self.topics
                 .insert(place, (topic.detached(), Partitions::new()));
+            added += topic_bytes(topic);
             place
         });
         let partitions = &mut self.topics[place].1;
         match partitions.get_mut(&partition) {
-            Some(known) => **known = value,
+            Some(known) => {
+                freed = offset_bytes(&known.metadata);
+                **known = value;
+            }
             None => drop(partitions.insert(partition, Box::new(value))),
         }
+        (freed, added)
     }
 
-    pub(crate) fn remove(&mut self, topic: &str, partition: i32) {
-        if let Ok(place) = self.place_of(topic) {
-            let partitions = &mut self.topics[place].1;
-            partitions.remove(&partition);
-            if partitions.is_empty() {
-                self.topics.remove(place);
-            }
+    /// Returns the memory that this frees.
+    pub(crate) fn remove(&mut self, topic: &str, partition: i32) -> usize {
+        let Ok(place) = self.place_of(topic) else {
+            return 0;
+        };
+        let partitions = &mut self.topics[place].1;
+        let removed = partitions.remove(&partition);
+        let mut freed = removed.map_or(0, |it| offset_bytes(&it.metadata));
+        if partitions.is_empty() {
+            self.topics.remove(place);
+            freed += topic_bytes(topic);
         }
+        freed
     }
 
     fn place_of(&self, topic: &str) -> Result<usize, usize> {

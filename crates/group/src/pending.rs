@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::Str;
 use types::{ProducerId, mutant, sometimes};
 
+use crate::footprint::pending_offset_bytes;
 use crate::record::{OffsetAndMetadata, Record};
 
 /// A group, a topic and a partition.
@@ -130,6 +131,28 @@ impl PendingOffsets {
         from.map_while(move |((id, topic, partition), _)| {
             (id == group_id).then_some((topic, *partition))
         })
+    }
+
+    /// The memory of the pending offsets of a group.
+    pub fn bytes_of(&self, group_id: &str) -> usize {
+        if self.offsets.is_empty() {
+            return 0;
+        }
+        let from = (self.offsets).range((Str::from(group_id), Str::new(), i32::MIN)..);
+        let own = from.take_while(|((id, ..), _)| id.as_str() == group_id);
+        let bytes = own.flat_map(|((_, topic, _), staged)| {
+            staged.iter().map(|(_, value)| {
+                let metadata = value.as_ref().map_or("", |it| it.metadata.as_str());
+                pending_offset_bytes(group_id, topic, metadata)
+            })
+        });
+        bytes.sum()
+    }
+
+    /// The groups in which a producer has pending offsets, sorted. One can appear several times.
+    pub fn groups_of(&self, producer: ProducerId) -> impl Iterator<Item = &Str> {
+        let keys = self.by_producer.get(&producer).into_iter().flatten();
+        keys.map(|(group_id, ..)| group_id)
     }
 
     /// The groups with pending offsets. One can appear several times.

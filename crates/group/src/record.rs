@@ -109,6 +109,15 @@ impl OffsetAndMetadata {
 }
 
 impl Record {
+    pub(crate) fn group_id(&self) -> &Str {
+        let (Record::GroupMetadata { group_id, .. }
+        | Record::OffsetCommit { group_id, .. }
+        | Record::Consumer { group_id, .. }
+        | Record::Share { group_id, .. }
+        | Record::Streams { group_id, .. }) = self;
+        group_id
+    }
+
     /// An upper bound of the size of the record in a batch.
     pub(crate) fn size_max(&self) -> usize {
         // Per record: length, attributes, deltas, number of headers. Per value: version and

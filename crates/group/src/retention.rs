@@ -235,7 +235,7 @@ impl GroupCoordinator {
                     out,
                 },
                 &group_id,
-                to,
+                Some(to),
             );
             return None;
         }
@@ -253,6 +253,7 @@ impl GroupCoordinator {
                         out,
                     };
                     group.remove_all_pending(&mut turn);
+                    soft.touched.push(group.group_id().clone());
                 }
                 if !self.write_group_tombstones(&group_id, room, out) {
                     return Some(Deletion::Group {
@@ -276,7 +277,12 @@ impl GroupCoordinator {
         None
     }
 
-    fn write_group_tombstones(&self, group_id: &Str, room: &mut usize, out: &mut Out) -> bool {
+    pub(crate) fn write_group_tombstones(
+        &self,
+        group_id: &Str,
+        room: &mut usize,
+        out: &mut Out,
+    ) -> bool {
         // Otherwise the end of a transaction would bring the group back.
         for (topic, partition) in self.pending.of_group(group_id) {
             sometimes!(Uncommon: "a deleted group has pending offsets");

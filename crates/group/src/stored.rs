@@ -11,6 +11,7 @@ use protocol::Str;
 use types::Uuid;
 
 use crate::consumer::Consumer;
+use crate::footprint::{generation_bytes, group_bytes};
 use crate::incremental::{AnyGroup, Change, Group, Protocol};
 use crate::offsets::Offsets;
 use crate::record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record, group_tombstone};
@@ -26,6 +27,8 @@ pub struct StoredGroup {
     pub share: Option<Box<Group<Share>>>,
     pub streams: Option<Box<Group<Streams>>>,
     pub(crate) offsets: Offsets,
+    /// The memory of all of that.
+    pub(crate) bytes: usize,
 }
 
 impl StoredGroup {
@@ -77,24 +80,24 @@ impl StoredGroup {
     }
 }
 
-pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
-    let (Record::GroupMetadata { group_id, .. }
-    | Record::OffsetCommit { group_id, .. }
-    | Record::Consumer { group_id, .. }
-    | Record::Share { group_id, .. }
-    | Record::Streams { group_id, .. }) = record;
+/// `bytes` is the memory of all groups.
+pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, bytes: &mut usize, record: &Record) {
+    let group_id = record.group_id();
     if !groups.contains_key(group_id) {
         groups.insert(group_id.detached(), StoredGroup::default());
+        *bytes += group_bytes(group_id);
     }
     let group = groups
         .get_mut(group_id)
         .expect("it was there or was inserted");
-    match record {
+    let (freed, added) = match record {
         Record::Consumer { change, .. } => apply(&mut group.consumer, change),
         Record::Share { change, .. } => apply(&mut group.share, change),
         Record::Streams { change, .. } => apply(&mut group.streams, change),
         Record::GroupMetadata { value, .. } => {
+            let freed = group.metadata.as_ref().map_or(0, generation_bytes);
             group.metadata = value.as_ref().map(detached_metadata);
+            (freed, value.as_ref().map_or(0, generation_bytes))
         }
         Record::OffsetCommit {
             topic,
@@ -103,17 +106,24 @@ pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
             ..
         } => match value {
             Some(value) => group.offsets.insert(topic, *partition, value),
-            None => group.offsets.remove(topic, *partition),
+            None => (group.offsets.remove(topic, *partition), 0),
         },
-    }
+    };
+    group.bytes = group.bytes + added - freed;
+    *bytes = *bytes + added - freed;
     if group.is_nothing() {
         groups.remove(group_id);
+        *bytes -= group_bytes(group_id);
     }
 }
 
-fn apply<P: Protocol>(group: &mut Option<Box<Group<P>>>, change: &Change<P>) {
-    group.get_or_insert_default().apply(change);
+/// Returns the memory that this frees, and the memory that it takes.
+fn apply<P: Protocol>(group: &mut Option<Box<Group<P>>>, change: &Change<P>) -> (usize, usize) {
+    let changed = group.get_or_insert_default();
+    let bytes = changed.bytes_around(change);
+    changed.apply(change);
     group.take_if(|group| group.is_nothing());
+    bytes
 }
 
 /// Copies the data, so that the request or the log block can be freed.

@@ -37,6 +37,8 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.durability",
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
+    "ottla.client.state.bytes",
+    "ottla.client.state.trim.before",
     "ottla.disk.threads",
     "ottla.diskless.buffer.bytes",
     "ottla.diskless.fallback",

@@ -70,6 +70,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["cluster", "partitions", "elect"] => Vec::<cluster::Elected>::shape(),
         ["cluster", "drain" | "undrain"] => cluster::Drained::shape(),
         ["cluster", "quorum", "recover"] => cluster::Survivor::shape(),
+        ["cluster", "trim"] => Vec::<cluster::TrimmedNode>::shape(),
         ["cluster", "upgrade"] => Vec::<cluster::Raised>::shape(),
         ["cluster", "remove"] => Vec::<cluster::Removed>::shape(),
         ["user", "create" | "passwd"] => user::NewPassword::shape(),

@@ -10,6 +10,7 @@ mod common;
 
 mod backup;
 mod bench;
+mod client_state;
 mod deleted;
 mod doctor;
 mod examples;

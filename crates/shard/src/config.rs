@@ -9,6 +9,7 @@ use records::pointer::Pointer;
 use state_machine::Step;
 use txn::TransactionCoordinator;
 
+use crate::ledger::Ledger;
 use crate::{Cleaner, Errands, FirstBatches, Replication, Tiers};
 
 /// The settings of all shards.
@@ -31,6 +32,7 @@ pub struct ShardConfig {
     /// Limits the compaction of the whole node.
     pub cleaner: Arc<Cleaner>,
     pub first_batches: Arc<FirstBatches>,
+    pub ledger: Arc<Ledger>,
     pub replication: Arc<Replication>,
     /// `None` on a node without a bucket.
     pub tiers: Option<Arc<Tiers>>,

@@ -17,6 +17,7 @@
 //! | `maintain` | retention, expiry, checkpoints and compaction |
 //! | `write` | appends of producers |
 //! | `state` | the replica and the log of a partition, which all concerns need |
+//! | [`ledger`] | the budget for the state that clients create |
 //! | `errands` | work that a shard hands over, because it waits |
 //! | [`flight`] | keeps the newest steps of the replicas, for a replay |
 //!
@@ -47,6 +48,7 @@ mod state;
 mod coordinator;
 mod errands;
 pub mod flight;
+pub mod ledger;
 
 pub use self::config::{ReplicaObserver, ShardConfig};
 pub use self::coordinator::{Asked, Question};

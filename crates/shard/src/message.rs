@@ -79,6 +79,8 @@ pub enum ShardMessage<D: env::Disk> {
     ),
     /// A request to the coordinator of this partition.
     Ask(TopicPartition, Box<dyn Question>),
+    /// `ottla.client.state.trim.before` has changed.
+    Trim,
     ReadFailed(TopicPartition, Fence, ReadError),
     /// Asks for the error of a partition that is closed or offline.
     IsOnline(TopicPartition, oneshot::Sender<Result<(), ErrorCode>>),
@@ -117,6 +119,8 @@ pub struct Produce {
     pub batch: records::Validated,
     /// Set for a transactional batch.
     pub writer: Option<Box<Writer>>,
+    /// Who holds the state of the batch's producer. `None` if it has no producer.
+    pub client: Option<crate::ledger::Client>,
     pub acks: Acks,
     pub timeout_ms: i32,
     /// The memory of the client's request. It is set when all batches of that are validated.

@@ -11,6 +11,7 @@
 
 mod ask;
 mod batch;
+mod footprint;
 mod grace;
 mod runtime;
 mod step;
@@ -20,6 +21,7 @@ use types::{Mono, Now, ProducerEpoch, ProducerId};
 
 pub use ask::{Ask, Kind, ReplyTo, With};
 pub use batch::{Unreadable, batch_of, for_each_record};
+pub use footprint::{Demand, Footprint, NO_ROOM, Need, entry_bytes, text_bytes};
 pub use grace::Grace;
 pub use runtime::{Host, Proposal, REST_MS, Refused, Runtime, Standing, Unavailable};
 pub use step::Step;

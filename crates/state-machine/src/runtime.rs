@@ -101,6 +101,9 @@ pub trait Host<M: StateMachine> {
     /// Starts one of [`Decision::orders`]. Orders of a core that was dropped never arrive.
     fn carry_out(&mut self, _order: M::Response) {}
 
+    /// The core has replayed the records of a decision. The first decision after a load is its activation.
+    fn decided(&mut self, _core: &M, _soft: &M::Soft, _records: &[M::Record]) {}
+
     fn observe(&self, _step: Step<'_, M>) {}
 }
 
@@ -168,6 +171,24 @@ impl<M: StateMachine, W> Runtime<M, W> {
     pub fn core_mut(&mut self) -> Option<&mut M> {
         match &mut self.phase {
             Phase::Active(active) => Some(&mut active.0),
+            _ => None,
+        }
+    }
+
+    /// The core with its soft state, if it is ready for requests.
+    #[must_use]
+    pub fn state(&self) -> Option<(&M, &M::Soft)> {
+        match &self.phase {
+            Phase::Active(active) => Some((&active.0, &active.1)),
+            _ => None,
+        }
+    }
+
+    /// The core, while it replays its log.
+    #[must_use]
+    pub fn loading_core(&self) -> Option<&M> {
+        match &self.phase {
+            Phase::Loading { core, .. } => Some(core),
             _ => None,
         }
     }
@@ -362,6 +383,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             }
         }
         if let Phase::Active(active) = &self.phase {
+            host.decided(&active.0, &active.1, &decision.records);
             host.observe(Step::Decided {
                 core: &active.0,
                 soft: &active.1,

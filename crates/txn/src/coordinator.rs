@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use state_machine::{Decision, StateMachine, Ticket};
-use types::{Mono, Now, ProducerEpoch, knob, mutant, sometimes};
+use types::{Mono, Now, ProducerEpoch, TimestampMs, knob, mutant, sometimes};
 
 use crate::draft::Draft;
+use crate::footprint::bytes_of;
 use crate::record::Record;
 use crate::requests::{Request, Response};
 use crate::soft::{Soft, Timer};
@@ -42,6 +43,10 @@ pub struct TransactionCoordinator {
     pub(crate) load: u64,
     transactions: BTreeMap<Str, Transaction>,
     clock_lead_ms: i64,
+    /// The memory of `transactions`.
+    pub(crate) stored_bytes: usize,
+    /// Idle ids that were last used before this time are deleted.
+    trim_before: Option<TimestampMs>,
 }
 
 impl TransactionCoordinator {
@@ -53,7 +58,14 @@ impl TransactionCoordinator {
             load,
             transactions: BTreeMap::new(),
             clock_lead_ms: 0,
+            stored_bytes: 0,
+            trim_before: None,
         }
+    }
+
+    /// Sets `ottla.client.state.trim.before`. A new time starts a search for expired ids.
+    pub fn trim(&mut self, before: Option<TimestampMs>) {
+        self.trim_before = before;
     }
 
     /// Ids expire so much later than the wall clock says, because it has jumped ahead.
@@ -81,7 +93,8 @@ impl TransactionCoordinator {
         {
             let idle_ms =
                 (now.wall.0.saturating_sub(self.clock_lead_ms)).saturating_sub(txn.updated.0);
-            if txn.state.is_idle() && idle_ms >= self.config.id_expiration_ms {
+            let is_trimmed = self.trim_before.is_some_and(|it| txn.updated < it);
+            if txn.state.is_idle() && (idle_ms >= self.config.id_expiration_ms || is_trimmed) {
                 sometimes!(Rare: "a transactional id expires");
                 out.record(Record {
                     transactional_id: id.clone(),
@@ -163,13 +176,20 @@ impl StateMachine for TransactionCoordinator {
                 Timer::Brokers | Timer::Producers => draft.refuse_waiting(timer),
             }
         }
+        if std::mem::replace(&mut soft.trim_before, self.trim_before) != self.trim_before {
+            (soft.expire_at, soft.expire_from) = (now.mono, None);
+        }
         if soft.expire_at <= now.mono {
             self.expire_ids(soft, now, out);
         }
     }
 
     fn deadline(&self, soft: &Soft) -> Option<Mono> {
-        let expiry = (!self.transactions.is_empty()).then_some(soft.expire_at);
+        let expiry = match soft.trim_before == self.trim_before {
+            true => soft.expire_at,
+            false => Mono(0),
+        };
+        let expiry = (!self.transactions.is_empty()).then_some(expiry);
         soft.timers.next().into_iter().chain(expiry).min()
     }
 
@@ -217,9 +237,11 @@ impl StateMachine for TransactionCoordinator {
 
     fn replay(&mut self, record: &Record) {
         let id = &record.transactional_id;
-        match &record.value {
+        let old = match &record.value {
             Some(txn) => self.transactions.insert(id.clone(), txn.clone()),
             None => self.transactions.remove(id),
         };
+        self.stored_bytes += bytes_of(id, record.value.as_ref());
+        self.stored_bytes -= bytes_of(id, old.as_ref());
     }
 }

@@ -27,6 +27,7 @@ mod transaction;
 
 mod coordinator;
 mod draft;
+mod footprint;
 mod requests;
 mod soft;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Str;
-use types::Mono;
+use types::{Mono, TimestampMs};
 
 use crate::requests::Change;
 use crate::transaction::Partitions;
@@ -16,6 +16,8 @@ pub struct Soft {
     pub(crate) expire_at: Mono,
     /// The next id, while a search for expired ones is under way.
     pub(crate) expire_from: Option<Str>,
+    /// The time for trimming with which the last such search began.
+    pub(crate) trim_before: Option<TimestampMs>,
 }
 
 /// A prepared transaction. Either one order of markers is under way, or [`Timer::Markers`] is set.

@@ -8,7 +8,7 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::cluster::auto_create;
-use crate::coordinators::{self, transactions};
+use crate::coordinators::{self, Origin, transactions};
 use crate::guard::{Group, Read, TransactionalId, Write, needs};
 use crate::net::answer::Reply;
 
@@ -39,6 +39,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: AddOffsetsToTxnRe
         partitions: [(Str::from_static(OFFSETS_TOPIC), found.partition.0)].into(),
         is_from_broker: false,
     };
-    let asked = transactions::ask(&call.context.coordinators, &id, add).await;
+    let asked = transactions::ask(
+        &call.context.coordinators,
+        Origin::of(call.client()),
+        &id,
+        add,
+    )
+    .await;
     to.later(async move { respond(asked.await.err()) })
 }

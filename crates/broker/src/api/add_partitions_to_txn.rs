@@ -67,7 +67,7 @@ async fn from_producer<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReq
     let asked = verification::serve(
         &call.context.coordinators,
         question,
-        Sender::Producer(&check_topic),
+        Sender::Producer(&check_topic, call.client()),
     )
     .await;
     let knows_fenced = call.to.version >= 2;

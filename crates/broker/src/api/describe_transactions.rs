@@ -7,7 +7,7 @@ use txn::{Transaction, by_topic};
 
 use super::Call;
 use super::repeats::Repeats;
-use crate::coordinators::transactions;
+use crate::coordinators::{Origin, transactions};
 use crate::guard::{Describe, Topic, TransactionalId, needs};
 use crate::net::answer::Reply;
 
@@ -27,7 +27,7 @@ pub(crate) async fn handle<E: Env>(
         };
         let found = match call.access.check(Describe, TransactionalId, &id) {
             Ok(()) => {
-                transactions::ask(&call.context.coordinators, &id, describe)
+                transactions::ask(&call.context.coordinators, Origin::default(), &id, describe)
                     .await
                     .await
             }

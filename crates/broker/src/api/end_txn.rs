@@ -6,7 +6,7 @@ use txn::{EndTransaction, LAST_EPOCH, Producer};
 use types::ErrorCode;
 
 use super::Call;
-use crate::coordinators::transactions;
+use crate::coordinators::{Origin, transactions};
 use crate::guard::{TransactionalId, Write, needs};
 use crate::net::answer::Reply;
 
@@ -42,6 +42,6 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: EndTxnRequest) ->
             Err(_) => return to.now(&respond(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))),
         }
     }
-    let asked = transactions::ask(&call.context.coordinators, &id, end).await;
+    let asked = transactions::ask(&call.context.coordinators, Origin::default(), &id, end).await;
     to.later(async move { respond(asked.await) })
 }

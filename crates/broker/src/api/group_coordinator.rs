@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use types::{ErrorCode, TopicPartition};
 
 use super::Call;
-use crate::coordinators::partition_of;
+use crate::coordinators::{Origin, partition_of};
 use crate::guard::{Group, Operation, Read, TransactionalId, Write};
 
 /// Puts a request about one group into the queue of its coordinator. The future returns the answer
@@ -24,7 +24,7 @@ pub(crate) async fn ask<E: Env, R: GroupRequest>(
     let partition = partition_of_group(call, operation, &request);
     call.context
         .coordinators
-        .ask_group(partition, None, request)
+        .ask_group(partition, Origin::of(call.client()), request)
         .await
 }
 
@@ -38,7 +38,11 @@ pub(crate) async fn ask_and_release<E: Env, R: GroupRequest>(
     let is_large = call.held.bytes() > PRIVATE_BYTES;
     let (unread, read) = is_large.then(oneshot::channel).unzip();
     let coordinators = &call.context.coordinators;
-    let answer = (coordinators.ask_group_with(partition, None, unread, request)).await;
+    let origin = Origin {
+        unread,
+        ..Origin::of(call.client())
+    };
+    let answer = coordinators.ask_group(partition, origin, request).await;
     if let Some(read) = read {
         let _ = read.await;
         call.held.resize(0).await;
@@ -56,9 +60,13 @@ pub(crate) async fn ask_in_transaction<E: Env, R: GroupRequest>(
         .access
         .check(Write, TransactionalId, &writer.transactional_id))
     .and_then(|()| partition_of_group(call, Read, &request));
+    let origin = Origin {
+        writer: Some(writer),
+        ..Origin::of(call.client())
+    };
     call.context
         .coordinators
-        .ask_group(partition, Some(writer), request)
+        .ask_group(partition, origin, request)
         .await
 }
 

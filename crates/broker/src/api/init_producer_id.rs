@@ -6,7 +6,7 @@ use txn::{InitProducer, Producer};
 use types::ErrorCode;
 
 use super::Call;
-use crate::coordinators::transactions;
+use crate::coordinators::{Origin, transactions};
 use crate::guard::{IdempotentWrite, Topic, TransactionalId, Write, needs};
 use crate::net::answer::Reply;
 
@@ -60,6 +60,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: InitProducerIdReq
         current: (current != Producer::NONE).then_some(current),
         unused_id,
     };
-    let asked = transactions::ask(&call.context.coordinators, &id, init).await;
+    let asked = transactions::ask(
+        &call.context.coordinators,
+        Origin::of(call.client()),
+        &id,
+        init,
+    )
+    .await;
     to.later(async move { respond(asked.await) })
 }

@@ -11,7 +11,7 @@ use txn::{List, State};
 use types::{ErrorCode, ProducerId};
 
 use super::Call;
-use crate::coordinators::transactions;
+use crate::coordinators::{Origin, transactions};
 use crate::guard::{Describe, TransactionalId, needs};
 use crate::net::answer::Reply;
 
@@ -72,10 +72,14 @@ async fn list<E: Env>(
     };
     let mut states = Vec::new();
     for partition in call.context.coordinators.led_partitions(TRANSACTIONS_TOPIC) {
-        let listed =
-            transactions::ask_partition(&call.context.coordinators, Ok(partition), filter.clone())
-                .await
-                .await;
+        let listed = transactions::ask_partition(
+            &call.context.coordinators,
+            Origin::default(),
+            Ok(partition),
+            filter.clone(),
+        )
+        .await
+        .await;
         // A partial list would hide transactions. After this code, clients ask again.
         let mut listed = listed.or(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))?;
         listed.retain(|it| (call.access).allows(Describe, TransactionalId, &it.transactional_id));

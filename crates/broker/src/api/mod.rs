@@ -70,6 +70,7 @@ use std::sync::Arc;
 use env::Env;
 use flow::memory::Held;
 use protocol::Str;
+use shard::ledger::Client;
 use types::{ErrorCode, LeaderEpoch};
 
 use crate::cluster::forward::ToController;
@@ -114,6 +115,20 @@ impl<E: Env> Call<'_, E> {
                 .ask_for(&self.peer.identity, request?),
         )
         .await
+    }
+
+    /// Who holds the state that the request creates. A connection keeps its first client id, as real clients do.
+    pub fn client(&self) -> Client {
+        let client = self.peer.client.get_or_init(|| {
+            let (identity, client_id) = (&self.peer.identity, self.client_id.as_deref());
+            let principal = identity.principal.to_string();
+            (self.context.shards.ledger).client(
+                &principal,
+                identity.address,
+                client_id.unwrap_or_default(),
+            )
+        });
+        client.clone()
     }
 
     /// The listener that the request came through.

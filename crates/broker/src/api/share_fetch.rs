@@ -79,6 +79,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
         .min(call.meter.fetch_bytes_max());
     let poll = Poll {
         context: context.clone(),
+        client: call.client(),
         access: call.access,
         demand: Demand {
             member: member.member_id.clone(),
@@ -154,7 +155,9 @@ fn begin<E: Env>(
     let partitions = session.partitions();
     if partitions.len() > partitions_max {
         registry.close(&member);
-        return Err(invalid("The session has too many unknown partitions."));
+        return Err(invalid(
+            "The session has more than 1000 unknown partitions. Open a new session.",
+        ));
     }
     Ok((member, partitions))
 }
@@ -164,7 +167,9 @@ fn validate(request: &ShareFetchRequest, partitions_max: usize) -> Result<(), Re
     let added = request.topics.iter().map(|it| it.partitions.len().max(1));
     let forgotten = (request.forgotten_topics_data.iter()).map(|it| it.partitions.len().max(1));
     if added.sum::<usize>().max(forgotten.sum()) > partitions_max {
-        return Err(invalid("The request names too many unknown partitions."));
+        return Err(invalid(
+            "The request names more than 1000 unknown partitions. Refresh the metadata.",
+        ));
     }
     let mut partitions = request.topics.iter().flat_map(|it| &it.partitions);
     let limits = [

@@ -68,7 +68,12 @@ impl<D: Disk> Publisher<D> {
             }
             self.tell_shards(&new, is_first).await;
             (self.departures).note(env.clock().mono(), &self.image.borrow(), &new);
+            let trim_of = |image: &Image| image.broker_config().client_state_trim_before;
+            let trims = trim_of(&self.image.borrow()) != trim_of(&new);
             self.image.send_replace(new.clone());
+            for shard in self.shards.iter().filter(|_| trims) {
+                let _ = shard.send(ShardMessage::Trim).await;
+            }
         } else if is_first && mutant!("OTT-h") {
             strays::sweep(disk, &self.logs, &new, history).await;
         }
@@ -141,6 +146,7 @@ impl<D: Disk> Publisher<D> {
             let question = Asked::<GroupCoordinator> {
                 request: request.into(),
                 writer: None,
+                client: None,
                 unread: None,
                 reply,
             };

@@ -20,6 +20,7 @@ use env::Env;
 use group::{GroupCoordinator, GroupRequest};
 use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
+use shard::ledger::Client;
 use shard::{Asked, Question, ShardMessage, Shards, Writer};
 use state_machine::{Kind, StateMachine};
 use tokio::sync::oneshot;
@@ -48,6 +49,26 @@ pub(crate) fn partition_of(
 pub(crate) fn leader_of(image: &Image, topic: &str, key: &str) -> Option<BrokerId> {
     let index = partition_of(image, topic, key).ok()?.partition;
     Some(image.topic(topic)?.partition(index.0)?.leader)
+}
+
+/// Who has sent a request. The default is the node itself.
+#[derive(Default)]
+pub(crate) struct Origin {
+    /// Who holds the state that the request creates.
+    pub client: Option<Client>,
+    /// Set if its records belong to a transaction.
+    pub writer: Option<Writer>,
+    /// It is dropped when the coordinator no longer needs the bytes of the request.
+    pub unread: Option<oneshot::Sender<()>>,
+}
+
+impl Origin {
+    pub fn of(client: Client) -> Origin {
+        Origin {
+            client: Some(client),
+            ..Origin::default()
+        }
+    }
 }
 
 /// What a task needs to reach a coordinator, on this node or another.
@@ -90,23 +111,7 @@ impl<E: Env> Coordinators<E> {
     >(
         &self,
         partition: Result<TopicPartition, ErrorCode>,
-        writer: Option<Writer>,
-        request: R,
-    ) -> impl Future<Output = Option<Result<R::Answer, ErrorCode>>> + Send + use<E, M, R>
-    where
-        Asked<M>: Question,
-    {
-        self.enqueue::<M, R>(partition, writer, None, request).await
-    }
-
-    async fn enqueue<
-        M: StateMachine<Response: Send> + 'static,
-        R: Kind<M::Response> + Into<M::Request>,
-    >(
-        &self,
-        partition: Result<TopicPartition, ErrorCode>,
-        writer: Option<Writer>,
-        unread: Option<oneshot::Sender<()>>,
+        origin: Origin,
         request: R,
     ) -> impl Future<Output = Option<Result<R::Answer, ErrorCode>>> + Send + use<E, M, R>
     where
@@ -115,8 +120,9 @@ impl<E: Env> Coordinators<E> {
         let (reply, answer) = oneshot::channel();
         let question = Asked::<M> {
             request: request.into(),
-            writer: writer.map(Box::new),
-            unread,
+            writer: origin.writer.map(Box::new),
+            client: origin.client,
+            unread: origin.unread,
             reply,
         };
         let sent = match partition {
@@ -146,7 +152,10 @@ impl<E: Env> Coordinators<E> {
     ) -> Vec<impl Future<Output = R::Answer> + Send + use<E, R>> {
         let mut asked = Vec::new();
         for partition in self.led_partitions(OFFSETS_TOPIC) {
-            asked.push(self.ask_group(Ok(partition), None, request.clone()).await);
+            asked.push(
+                self.ask_group(Ok(partition), Origin::default(), request.clone())
+                    .await,
+            );
         }
         asked
     }
@@ -155,23 +164,12 @@ impl<E: Env> Coordinators<E> {
     pub async fn ask_group<R: GroupRequest>(
         &self,
         partition: Result<TopicPartition, ErrorCode>,
-        writer: Option<Writer>,
-        request: R,
-    ) -> impl Future<Output = R::Answer> + Send + use<E, R> {
-        self.ask_group_with(partition, writer, None, request).await
-    }
-
-    /// The same. `unread` is dropped when the coordinator no longer needs the bytes of the request.
-    pub async fn ask_group_with<R: GroupRequest>(
-        &self,
-        partition: Result<TopicPartition, ErrorCode>,
-        writer: Option<Writer>,
-        unread: Option<oneshot::Sender<()>>,
+        origin: Origin,
         request: R,
     ) -> impl Future<Output = R::Answer> + Send + use<E, R> {
         let refusal = request.refusal();
         let asked = self
-            .enqueue::<GroupCoordinator, R>(partition, writer, unread, request)
+            .submit::<GroupCoordinator, R>(partition, origin, request)
             .await;
         async move {
             asked

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionIndex, TopicPartition, Uuid};
 
 use super::{LinkHost, Links};
-use crate::coordinators::partition_of;
+use crate::coordinators::{Origin, partition_of};
 
 /// How long the replicas may take.
 pub(super) const PATIENCE_MS: i32 = 5_000;
@@ -109,7 +109,7 @@ impl<E: Env> Links<E> {
             }
             let group_id = group_id.clone();
             let deleted = coordinators
-                .ask_group(partition, None, DeleteGroup { group_id })
+                .ask_group(partition, Origin::default(), DeleteGroup { group_id })
                 .await;
             return match ErrorCode(deleted.await.error_code) {
                 ErrorCode::NONE | ErrorCode::GROUP_ID_NOT_FOUND => Ok(()),
@@ -130,7 +130,7 @@ impl<E: Env> Links<E> {
                 request,
             };
             coordinators
-                .ask_group(partition, None, commit)
+                .ask_group(partition, Origin::default(), commit)
                 .await
                 .await?;
             if later.is_empty() {

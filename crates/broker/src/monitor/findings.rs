@@ -19,11 +19,17 @@ use crate::monitor::{self, ReplicaSample};
 
 pub use super::bucket::{BucketStatus, DisklessStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
+pub use shard::ledger::{ClientState, StateHolder};
 
 pub use metadata::findings::{
     BUCKET, CONNECTIONS, DAMAGED_REPLICAS, DISKS, KEPT_RECORDS, OPEN_LISTENERS, OVERRULED_SETTINGS,
     REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
 };
+
+/// The node's [`ClientState`].
+pub const CLIENT_STATE: &str = "ottla.client.state";
+/// The node's clock, in milliseconds since 1970.
+pub const TIME: &str = "ottla.time";
 
 /// The [`JournalUse`] of each log directory.
 pub const JOURNALS: &str = "ottla.journals";
@@ -110,6 +116,11 @@ pub(crate) fn describe<'a, E: Env>(
             serde_json::to_string(&Vec::from_iter(rows)).expect("the rows have only texts")
         }),
         (BUCKET, |it| json!(super::bucket::status(it)).to_string()),
+        (CLIENT_STATE, |it| {
+            serde_json::to_string(&it.shards.ledger.report())
+                .expect("it has only texts and numbers")
+        }),
+        (TIME, |it| it.env.clock().wall().0.to_string()),
         (THROTTLED_CLIENTS, |it| {
             let now = it.env.clock().mono();
             json!(it.guard.quotas.throttled.list(now)).to_string()

@@ -57,6 +57,7 @@ use self::lag::Lags;
 use crate::cluster::forward::{describe_request, partition_of};
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
+use crate::coordinators::Origin;
 use crate::guard::{Access, Cluster, Describe, Group, Identity, Topic};
 
 pub(crate) use self::counters::Producing;
@@ -105,6 +106,7 @@ pub struct Sample {
     pub rejections: Vec<(&'static str, u64)>,
     /// For how long each kind of quota has made connections wait.
     pub throttled: Vec<(&'static str, Duration)>,
+    pub client_state: findings::ClientState,
     /// `None` on a node without a bucket.
     pub bucket: Option<findings::BucketStatus>,
     #[doc(hidden)]
@@ -208,6 +210,7 @@ impl<E: Env> Monitor<E> {
             pushes: context.telemetry.pushes.read(context.env.clock().mono()),
             rejections: context.telemetry.rejections.all().collect(),
             throttled: context.guard.quotas.muted(),
+            client_state: context.shards.ledger.report(),
             bucket: bucket::status(context),
             links: context.links.report().links,
             image,
@@ -363,7 +366,9 @@ pub(crate) async fn groups<E: Env>(context: &Context<E>) -> Vec<Option<GroupSamp
     let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
     for partition in partitions {
         let request = SampleGroups { idle_max };
-        let asking = context.coordinators.ask_group(Ok(partition), None, request);
+        let asking = context
+            .coordinators
+            .ask_group(Ok(partition), Origin::default(), request);
         asked.push_back(within(env, ANSWER_MS, asking.flatten()));
         // One at a time, or commits and transactions would wait behind all of them. An answer
         // that takes longer probably waits for a commit.

@@ -112,6 +112,7 @@ pub(crate) async fn serve<E: Env>(
         sasl: (security.sasl.as_ref()).map(|it| Box::new(Session::new(it.session_ms_max))),
         is_refused: false,
         has_produced: false,
+        client: std::sync::OnceLock::new(),
         awaits_upload: false,
         next_notice: Mono(0),
         began_without_users: false,

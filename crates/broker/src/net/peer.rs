@@ -1,10 +1,11 @@
 //! The state of a connection that outlasts a request.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use security::sasl::Session;
 use shard::Turns;
+use shard::ledger::Client;
 use types::Mono;
 
 use super::farewell::Farewell;
@@ -36,6 +37,8 @@ pub(crate) struct Peer {
     /// The login that is under way began before this node had the users.
     pub began_without_users: bool,
     pub has_produced: bool,
+    /// Set by the first request that can create state.
+    pub client: OnceLock<Client>,
     /// The answer to the current request waits for an upload to the bucket.
     pub awaits_upload: bool,
     /// From then on, a request waits again until this node would have noticed the death of a broker.

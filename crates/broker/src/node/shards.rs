@@ -7,6 +7,7 @@ use env::{Clock, Either, Entropy, Env, Spawner, Task, race, watch};
 use group::GroupConfig;
 use metadata::Image;
 use shard::flight::{FlightRecorder, ShardRecorder};
+use shard::ledger::Ledger;
 use shard::{Cleaner, Errands, FirstBatches, Replication, Shard, ShardConfig, ShardMessage, Tiers};
 use storage::Logs;
 use storage::journal::Size;
@@ -23,6 +24,7 @@ const QUEUE: usize = 1024;
 pub(super) struct ShardTasks<E: Env> {
     pub queues: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
     pub first_batches: Arc<FirstBatches>,
+    pub ledger: Arc<Ledger>,
     pub flight_recorder: Option<FlightRecorder>,
     tasks: Vec<<E::Spawner as Spawner>::Task>,
     /// The writers of the journals. Each ends when its sender is dropped.
@@ -41,6 +43,7 @@ impl<E: Env> ShardTasks<E> {
         errands: Arc<Errands>,
     ) -> ShardTasks<E> {
         let cleaner = Cleaner::new(image.clone());
+        let ledger = Ledger::new(image.clone(), config.limits.loaded_state_bytes_max);
         let image = image.borrow().clone();
         let settings = image.broker_config();
         let shard_config = ShardConfig {
@@ -65,6 +68,7 @@ impl<E: Env> ShardTasks<E> {
             errands,
             cleaner,
             first_batches: Arc::default(),
+            ledger,
             replication: replication.clone(),
             tiers: tiers.clone(),
             followers_serve: settings.replica_selector_is_rack_aware,
@@ -93,6 +97,7 @@ impl<E: Env> ShardTasks<E> {
         ShardTasks {
             queues,
             first_batches: shard_config.first_batches,
+            ledger: shard_config.ledger,
             flight_recorder,
             tasks,
             journals: start_journals(env, logs, config, settings.disk_journal_copies),

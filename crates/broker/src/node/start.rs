@@ -268,6 +268,7 @@ impl<E: Env> Node<E> {
             logs,
             replication,
             first_batches: shards.first_batches.clone(),
+            ledger: shards.ledger.clone(),
             tiers,
         };
         let stopping = tasks.stopping.clone();

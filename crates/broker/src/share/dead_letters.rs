@@ -345,6 +345,7 @@ async fn append_here<E: Env>(
         partition,
         batch: records::validate(batch, &policy).map_err(|it| it.message)?,
         writer: None,
+        client: None,
         acks: Acks::All,
         timeout_ms: COMMIT_MS as i32,
         held: None,

@@ -11,7 +11,7 @@ use types::TopicPartition;
 
 use super::state;
 use crate::cluster::auto_create;
-use crate::coordinators::Coordinators;
+use crate::coordinators::{Coordinators, Origin};
 
 const RETRY_PAUSE_MS: i64 = 1_000;
 
@@ -56,7 +56,7 @@ pub(crate) async fn carry_out<E: Env>(
     // If the coordinator is gone, the next one orders the work again.
     drop(
         coordinators
-            .submit::<GroupCoordinator, _>(Ok(coordinator), None, done)
+            .submit::<GroupCoordinator, _>(Ok(coordinator), Origin::default(), done)
             .await,
     );
 }

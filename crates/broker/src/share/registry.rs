@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use env::Env;
+use env::{Clock, Env};
+use shard::ledger::{Account, Claim, Client, Kind, Wanted};
 use share::ShareKey;
 use share::session::{Member, Sessions};
+use state_machine::Need;
 use tokio::sync::{Semaphore, mpsc};
 use types::{PartitionIndex, TopicPartition, Uuid, knob};
 
@@ -20,6 +22,8 @@ use crate::share::services::ShareServices;
 const READS_MAX: usize = 8;
 /// How much all share partitions together keep of their last reads.
 const KEPT_BYTES_MAX: usize = 64 << 20;
+/// The memory of a task with its queue, and a few records in flight.
+const TASK_BYTES: usize = 8 << 10;
 
 pub(crate) struct Shares {
     registry: Mutex<Registry>,
@@ -35,7 +39,13 @@ pub(crate) struct Registry {
     /// The tasks have ended with the node's metadata, whose last image may still name it as the leader.
     pub is_stopping: bool,
     /// The queues need no limit: each message belongs to a session, or to a request that holds memory.
-    tasks: BTreeMap<ShareKey, mpsc::UnboundedSender<Message>>,
+    tasks: BTreeMap<ShareKey, Task>,
+}
+
+/// The task of a share partition. It counts for the client whose fetch has started it.
+struct Task {
+    queue: mpsc::UnboundedSender<Message>,
+    _memory: (Account, Claim),
 }
 
 /// Closes the sessions of a connection when it is dropped.
@@ -65,22 +75,34 @@ impl Registry {
     /// Sends a message to the task of a share partition. Returns the message if there is no task.
     pub fn send(&self, key: &ShareKey, message: Message) -> Option<Message> {
         match self.tasks.get(key) {
-            Some(task) => task.send(message).err().map(|unsent| unsent.0),
+            Some(task) => task.queue.send(message).err().map(|unsent| unsent.0),
             None => Some(message),
         }
     }
 
-    /// The same, but starts the task if there is none.
+    /// The same, but starts the task if there is none. If the client has no room for one, the message is dropped.
     pub fn send_or_start<E: Env>(
         &mut self,
         services: &Arc<ShareServices<E>>,
+        client: &Client,
         key: ShareKey,
         message: Message,
     ) {
         if let Some(message) = self.send(&key, message) {
-            let (task, inbox) = mpsc::unbounded_channel();
-            task.send(message).expect("the queue is open");
-            self.tasks.insert(key.clone(), task);
+            let (ledger, now) = (&services.shards.ledger, services.env.clock().mono());
+            if !ledger.admits(
+                now,
+                client,
+                Wanted::of(Kind::Shares, Need::Work, TASK_BYTES),
+            ) {
+                return;
+            }
+            let (queue, inbox) = mpsc::unbounded_channel();
+            queue.send(message).expect("the queue is open");
+            let mut account = ledger.account(Kind::Shares);
+            account.set(TASK_BYTES);
+            let _memory = (account, Claim::new(client, Kind::Shares, TASK_BYTES));
+            self.tasks.insert(key.clone(), Task { queue, _memory });
             delivery::start(services.clone(), key, inbox);
         }
     }
@@ -101,7 +123,7 @@ impl Registry {
         };
         let tasks = self.tasks.range(first..);
         for (_, task) in tasks.take_while(|(key, _)| key.group_id == member.group_id) {
-            let _ = task.send(Message::Left(member.member_id.clone()));
+            let _ = task.queue.send(Message::Left(member.member_id.clone()));
         }
     }
 }

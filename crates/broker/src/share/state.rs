@@ -15,8 +15,8 @@ use types::ErrorCode;
 
 use crate::cluster::auto_create;
 use crate::coordinators;
-use crate::coordinators::Coordinators;
 use crate::coordinators::lanes::{Batched, Lanes};
+use crate::coordinators::{Coordinators, Origin};
 
 /// No further attempt begins after this time. Clients wait 30 seconds for their answer.
 const RETRY_MS: i64 = 15_000;
@@ -123,7 +123,7 @@ pub(crate) async fn submit<E: Env, R: StateRequest>(
     let partition =
         coordinators::partition_of(&coordinators.cluster.image(), SHARE_STATE_TOPIC, &key);
     let asked = coordinators
-        .submit::<ShareCoordinator, R>(partition, None, request)
+        .submit::<ShareCoordinator, R>(partition, Origin::default(), request)
         .await;
     async move { asked.await.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?? }
 }

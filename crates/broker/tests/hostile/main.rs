@@ -18,6 +18,7 @@ mod answers;
 mod attacks;
 mod auto_create;
 mod bad_input;
+mod client_state;
 mod clock_jumps;
 mod compaction;
 mod connections;

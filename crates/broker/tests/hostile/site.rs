@@ -241,10 +241,15 @@ impl Site {
         self.world.env(self.broker).disk().clone()
     }
 
-    /// Kills the broker's process and starts another.
-    pub fn kill_and_start(&mut self) {
+    /// Kills the broker's process.
+    pub fn kill(&mut self) {
         self.world.kill(self.broker);
         self.node.lock().unwrap().take();
+    }
+
+    /// Kills the broker's process and starts another.
+    pub fn kill_and_start(&mut self) {
+        self.kill();
         self.world.start(self.broker);
         self.wait_until_it_serves();
     }

@@ -168,6 +168,7 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             next: format!("when it is ready, run `ottla cluster undrain {node}`"),
         }));
         health.findings.extend(open_listeners(&told));
+        super::trim::add_findings(admin, &described, &mut health).await;
     }
     Ok(health)
 }

@@ -12,6 +12,7 @@ mod quorum;
 mod recover;
 mod remove;
 mod throttle;
+mod trim;
 mod upgrade;
 
 use std::time::Duration;
@@ -33,6 +34,7 @@ pub use partitions::{Elected, PartitionRow};
 pub use quorum::QuorumInfo;
 pub use recover::Survivor;
 pub use remove::Removed;
+pub use trim::TrimmedNode;
 pub use upgrade::Raised;
 
 /// Look after the nodes of a cluster, its controllers, and the replicas of its partitions.
@@ -55,6 +57,7 @@ enum Command {
     Undrain(drain::Undrain),
     Remove(remove::Remove),
     Upgrade(upgrade::Upgrade),
+    Trim(trim::Trim),
 }
 
 pub fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
@@ -76,6 +79,7 @@ pub fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
             Command::Undrain(args) => drain::undrain(admin, args, output, deadline).await,
             Command::Partitions(args) => partitions::run(admin, args, output, deadline).await,
             Command::Remove(args) => remove::run(admin, args, output, deadline).await,
+            Command::Trim(args) => trim::run(admin, args, output, deadline).await,
             Command::Upgrade(args) => upgrade::run(admin, args, output, deadline).await,
         })
 }

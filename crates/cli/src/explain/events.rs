@@ -28,6 +28,14 @@ pub(super) const EVENTS: &[Event] = events! {
         "Stop the cluster that is not to go on. Then do what the message says.";
     "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."
         "Replace the key store. The node reads it again without a restart.";
+    "client_state_high" "Groups, offsets, producers and transactional ids take 60 % of ottla.client.state.bytes. The line names the clients that hold the most."
+        "Make those clients reuse their group ids, transactional ids and producers. If they need that much, raise the setting.";
+    "client_state_over_budget" "The node has loaded or replicated more groups, producers and transactional ids than ottla.client.state.bytes allows. Clients get only little new state."
+        "`ottla cluster trim --idle 1h` deletes what no client has used for an hour. If all of it is needed, raise the setting.";
+    "client_state_refused" "A client gets no new groups, members, offsets, producers or transactional ids, because it holds much and only the reserve of ottla.client.state.bytes is left."
+        "Make the client reuse its ids. Then `ottla cluster trim --idle 1h` deletes what it has left behind.";
+    "client_state_too_large" "The stored groups and transactional ids do not fit into the node's memory, so some coordinators wait with their load, and their clients wait, too."
+        "`ottla cluster trim --idle 1h` deletes what no client has used for an hour, and then they load. Or give the node more memory.";
     "clock_jumped" "The wall clock has jumped ahead, or the node has slept or was down for over an hour. Records and offsets expire later than the clock says."
         "If the date of the machine is wrong, correct it. Otherwise nothing.";
     "committed_records_kept" "The leader lacks committed records, and has committed others at their offsets, as after a restore of its disk. This replica has copied them aside."

@@ -10,6 +10,7 @@ use protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use protocol::join_group_response::JoinGroupResponseMember;
 use types::{ErrorCode, Mono, TimestampMs};
 
+use super::footprint::pending_bytes;
 use super::member::{ClassicMember, MemberProtocol, ParkedJoin};
 use super::{GroupState, Turn};
 use crate::cause::Cause;
@@ -49,6 +50,8 @@ pub(crate) struct ClassicGroup {
     pub(super) cause: Option<Cause>,
     pub(super) join_deadline: Option<Mono>,
     pub(super) sync_deadline: Option<Mono>,
+    /// The memory of `members` and `pending_members`.
+    pub(super) members_bytes: usize,
 }
 
 impl ClassicGroup {
@@ -76,6 +79,7 @@ impl ClassicGroup {
             cause: None,
             join_deadline: None,
             sync_deadline: None,
+            members_bytes: 0,
         };
         if let Some(metadata) = metadata.filter(|metadata| !metadata.members.is_empty()) {
             group.state = GroupState::Stable;
@@ -102,6 +106,10 @@ impl ClassicGroup {
         }
         group.compute_subscribed_topics();
         group
+    }
+
+    pub fn group_id(&self) -> &Str {
+        &self.group_id
     }
 
     pub fn state(&self) -> GroupState {
@@ -179,6 +187,7 @@ impl ClassicGroup {
                 .or_default() += 1;
         }
         self.awaiting_join += usize::from(member.awaiting_join.is_some());
+        self.members_bytes += member.bytes();
         let previous = self.members.insert(member.member_id.clone(), member);
         assert!(previous.is_none(), "a member is added twice");
     }
@@ -192,6 +201,7 @@ impl ClassicGroup {
         answer_with_id: bool,
     ) -> Option<ClassicMember> {
         let mut member = self.members.remove(member_id)?;
+        self.members_bytes -= member.bytes();
         for protocol in &member.protocols {
             forget_protocol(&mut self.supported_protocols, &protocol.name);
         }
@@ -230,9 +240,22 @@ impl ClassicGroup {
         }
     }
 
+    /// Adds a member id that has not joined yet. The caller handles its timer.
+    pub(super) fn add_pending(&mut self, member_id: Str, expires_at: Mono) {
+        self.members_bytes += pending_bytes(&member_id);
+        self.pending_members.insert(member_id, expires_at);
+    }
+
+    /// Removes such an id, and returns the time of its timer.
+    pub(super) fn take_pending(&mut self, member_id: &Str) -> Option<Mono> {
+        let expires_at = self.pending_members.remove(member_id)?;
+        self.members_bytes -= pending_bytes(member_id);
+        Some(expires_at)
+    }
+
     /// Removes a member id that has not joined yet.
     pub(super) fn remove_pending(&mut self, turn: &mut Turn<'_>, member_id: &Str) -> bool {
-        let Some(at) = self.pending_members.remove(member_id) else {
+        let Some(at) = self.take_pending(member_id) else {
             return false;
         };
         turn.timers.disarm(at, self.session_timer(member_id));
@@ -242,6 +265,7 @@ impl ClassicGroup {
     /// Removes all member ids that have not joined yet, because the group is deleted.
     pub fn remove_all_pending(&mut self, turn: &mut Turn<'_>) {
         while let Some((member_id, at)) = self.pending_members.pop_first() {
+            self.members_bytes -= pending_bytes(&member_id);
             turn.timers.disarm(at, self.session_timer(&member_id));
         }
     }
@@ -300,7 +324,9 @@ impl ClassicGroup {
         for protocol in &member.protocols {
             forget_protocol(&mut self.supported_protocols, &protocol.name);
         }
+        self.members_bytes -= member.bytes();
         member.protocols = protocols;
+        self.members_bytes += member.bytes();
     }
 
     /// Updates the subscriptions from the metadata of the members.
@@ -477,6 +503,9 @@ impl ClassicGroup {
     /// the number of its timers.
     pub fn check(&self, logged: Option<&GroupMetadata>) -> usize {
         let mut timers = self.pending_members.len();
+        let bytes = (self.members.values().map(ClassicMember::bytes))
+            .chain(self.pending_members.keys().map(pending_bytes));
+        assert_eq!(self.members_bytes, bytes.sum::<usize>());
         let mut awaiting = 0;
         let mut supported: BTreeMap<Str, usize> = BTreeMap::new();
         for (member_id, member) in &self.members {

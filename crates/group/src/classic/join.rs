@@ -199,7 +199,7 @@ impl ClassicGroup {
                     .mono
                     .after_ms(i64::from(join.request.session_timeout_ms));
                 turn.timers.arm(at, self.session_timer(&new_id));
-                self.pending_members.insert(new_id.clone(), at);
+                self.add_pending(new_id.clone(), at);
                 let response = refused_join(join.version, ErrorCode::MEMBER_ID_REQUIRED, new_id);
                 turn.reply_join(join.parked(), response);
             }

@@ -34,6 +34,7 @@
 //! **Source**: Kafka's `ClassicGroup` and `GroupMetadataManager`; KIP-62, 134, 345, 394, 429, 559,
 //! 800, 814.
 
+mod footprint;
 mod group;
 mod join;
 mod member;

@@ -56,7 +56,7 @@ impl ClassicGroup {
 
     /// The session timer has fired.
     pub fn session_timer_fired(&mut self, turn: &mut Turn<'_>, member_id: &Str) {
-        if self.pending_members.remove(member_id).is_some() {
+        if self.take_pending(member_id).is_some() {
             sometimes!(Uncommon: "the id of a new member expires");
             debug!(group_id = %self.group_id, %member_id, "a new member id has expired");
             if self.state == GroupState::PreparingRebalance && self.has_all_members_joined() {

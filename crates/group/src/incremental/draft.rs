@@ -98,6 +98,7 @@ impl<P: Protocol> Draft<'_, P> {
         let (core, now) = (with.core, with.now);
         let (group_id, mut live) = (with.soft.live.remove_entry(group_id))
             .unwrap_or_else(|| (group_id.detached(), Live::default()));
+        with.soft.touched.push(group_id.clone());
         let logged = core.groups.get(&group_id).and_then(P::of);
         let mut draft = Draft {
             core,

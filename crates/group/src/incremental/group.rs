@@ -101,6 +101,10 @@ impl<P: Protocol> Group<P> {
         self.assignment.map_or(0, |(epoch, _)| epoch)
     }
 
+    pub(crate) fn has_epoch(&self) -> bool {
+        self.epoch.is_some()
+    }
+
     pub(crate) fn metadata_hash(&self) -> i64 {
         self.epoch.map_or(0, |(_, hash)| hash)
     }

@@ -37,6 +37,7 @@ use protocol::Str;
 use protocol::offset_commit_request::OffsetCommitRequestTopic;
 use types::ErrorCode;
 
+use crate::footprint::HeapBytes;
 use crate::record::Record;
 use crate::stored::StoredGroup;
 
@@ -55,9 +56,9 @@ pub trait Protocol: Clone + Debug + Eq + 'static {
     /// What is assigned.
     type Unit: Clone + Debug + Ord;
     /// What a member says about itself.
-    type Member: Clone + Debug + Eq;
+    type Member: Clone + Debug + Eq + HeapBytes;
     /// What members share: the topics of a regular expression, or a topology.
-    type Shared: Clone + Debug + Eq;
+    type Shared: Clone + Debug + Eq + HeapBytes;
 
     fn of(stored: &StoredGroup) -> Option<&Group<Self>>;
 

@@ -53,7 +53,7 @@ impl GroupRequest for ConsumerGroupHeartbeat {
     }
 
     fn refusal(&self) -> impl FnOnce(ErrorCode) -> ConsumerGroupHeartbeatResponse + Send + use<> {
-        |error| refused(error, None)
+        |error| refused(error, crate::demand::explain(error))
     }
 }
 

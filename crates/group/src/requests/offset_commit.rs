@@ -91,7 +91,7 @@ pub(super) fn refusal(
 }
 
 impl GroupCoordinator {
-    pub(super) fn validate_commit(
+    pub(crate) fn validate_commit(
         &self,
         soft: &Soft,
         commit: Commit,

@@ -57,6 +57,7 @@ impl GroupRequest for ShareGroupHeartbeat {
     fn refusal(&self) -> impl FnOnce(ErrorCode) -> ShareGroupHeartbeatResponse + Send + use<> {
         |error| ShareGroupHeartbeatResponse {
             error_code: error.0,
+            error_message: crate::demand::explain(error),
             ..Default::default()
         }
     }

@@ -80,7 +80,7 @@ macro_rules! change {
             fn refusal(&self) -> impl FnOnce(ErrorCode) -> $response + Send + use<> {
                 |error| $response {
                     error_code: error.0,
-                    error_message: Some(Str::from_static(error.message())),
+                    error_message: crate::demand::explain(error).or(Some(Str::from_static(error.message()))),
                     ..Default::default()
                 }
             }

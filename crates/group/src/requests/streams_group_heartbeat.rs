@@ -55,7 +55,7 @@ impl GroupRequest for StreamsGroupHeartbeat {
     }
 
     fn refusal(&self) -> impl FnOnce(ErrorCode) -> StreamsAnswer + Send + use<> {
-        |error| refused(error, None)
+        |error| refused(error, crate::demand::explain(error))
     }
 }
 

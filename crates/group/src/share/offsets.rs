@@ -141,7 +141,7 @@ impl Draft<'_, Share> {
 }
 
 /// Deletes the state of a share group, and then the group.
-pub(crate) fn delete_group(with: &mut With<'_>, group_id: &Str, to: ReplyTo<DeleteGroup>) {
+pub(crate) fn delete_group(with: &mut With<'_>, group_id: &Str, to: Option<ReplyTo<DeleteGroup>>) {
     let decided = Draft::administer(with, group_id, false, |draft| {
         let mut topics = draft.group.state_topics();
         topics.by_id.values_mut().for_each(|it| it.begin_deletion());
@@ -149,9 +149,10 @@ pub(crate) fn delete_group(with: &mut With<'_>, group_id: &Str, to: ReplyTo<Dele
         let existing = (topics.by_id.keys()).filter_map(|id| draft.core.image.topic_by_id(*id));
         (existing.flat_map(|it| deletions(it)).collect(), ())
     });
-    match decided {
-        Ok((work, ())) => Job::start(with, work, Purpose::DeleteGroup(to)),
-        Err(refusal) => with.out.answer(to, deleted(group_id, refusal.code)),
+    match (decided, to) {
+        (Ok((work, ())), _) => Job::start(with, work, Purpose::DeleteGroup(to)),
+        (Err(refusal), Some(to)) => with.out.answer(to, deleted(group_id, refusal.code)),
+        (Err(_), None) => {}
     }
 }
 
@@ -186,7 +187,9 @@ impl Purpose {
                     let last = Share::of(stored).map_or(0, |it| it.state_topics().state_epoch);
                     with.out.records.push(Job::deletion_record(last));
                 }
-                (with.out).answer(to, deleted(group_id, error.unwrap_or(ErrorCode::NONE)));
+                if let Some(to) = to {
+                    (with.out).answer(to, deleted(group_id, error.unwrap_or(ErrorCode::NONE)));
+                }
             }
         }
     }

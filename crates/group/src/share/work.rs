@@ -58,7 +58,8 @@ pub(crate) enum Purpose {
     Assignment,
     Alter(ReplyTo<AlterShareOffsets>, AlterShareGroupOffsetsResponse),
     DeleteOffsets(ReplyTo<DeleteShareOffsets>, DeleteShareGroupOffsetsResponse),
-    DeleteGroup(ReplyTo<DeleteGroup>),
+    /// Nobody waits for a group that is trimmed.
+    DeleteGroup(Option<ReplyTo<DeleteGroup>>),
 }
 
 pub(super) type Errors = BTreeMap<Uuid, ErrorCode>;

@@ -47,6 +47,10 @@ pub struct BrokerConfig {
     /// `ottla.disk.threads`
     pub disk_threads: i32,
     pub flight_recorder_bytes: i64,
+    /// `ottla.client.state.bytes`
+    pub client_state_bytes: usize,
+    /// `ottla.client.state.trim.before`
+    pub client_state_trim_before: Option<types::TimestampMs>,
     pub producer_id_expiration_ms: i32,
     pub producer_id_expiration_check_interval_ms: i32,
     pub transactional_id_expiration_ms: i64,
@@ -143,6 +147,11 @@ impl BrokerConfig {
             log_cache_bytes: long("ottla.log.cache.bytes"),
             disk_threads: int("ottla.disk.threads"),
             flight_recorder_bytes: long("ottla.flight.recorder.bytes"),
+            client_state_bytes: usize::try_from(long("ottla.client.state.bytes"))
+                .unwrap_or(usize::MAX),
+            client_state_trim_before: Some(long("ottla.client.state.trim.before"))
+                .filter(|it| *it > 0)
+                .map(types::TimestampMs),
             producer_id_expiration_ms: int("producer.id.expiration.ms"),
             producer_id_expiration_check_interval_ms: int(
                 "producer.id.expiration.check.interval.ms",

@@ -5,6 +5,7 @@
 //! them: the leader of the partition, the coordinator of the group, or the active controller.
 
 mod bucket;
+mod client_state;
 mod clients;
 mod groups;
 mod http_port;
@@ -90,6 +91,7 @@ impl Metrics {
         if let Some(status) = &sample.bucket {
             bucket::write(&mut text, status);
         }
+        client_state::write(&mut text, &sample.client_state);
         links::write(&mut text, sample);
         if let Some(quorum) = &sample.quorum {
             quorum::write_replica(&mut text, quorum, &before.quorum, span);
@@ -103,6 +105,7 @@ impl Metrics {
         if has_names {
             partitions::write_each(&mut text, sample, &partitions);
             groups::write(&mut text, &sample.groups, sample.groups_omitted);
+            client_state::write_holders(&mut text, &sample.client_state);
             clients::write(&mut text, &sample.pushes);
         } else {
             text.0.push_str("# Topics and groups are left out, because clients need a login or rights to see them. Set ottla.http.listener to show them here.\n");

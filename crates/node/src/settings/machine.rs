@@ -13,6 +13,7 @@ const CONNECTIONS_MAX: usize = 100_000;
 /// Queued requests may use this share of the memory.
 const REQUESTS_PERCENT: u64 = 25;
 const REQUEST_BYTES: (u64, u64) = (16 << 20, 16 << 30);
+const STATE_BYTES_MIN: u64 = 16 << 20;
 /// Below this, caches and buffers shrink with the memory.
 const SMALL_MEMORY: u64 = 1 << 30;
 
@@ -40,6 +41,11 @@ impl Machine {
     pub(crate) fn scaled(self, bytes: usize) -> usize {
         let memory = self.memory.unwrap_or(u64::MAX).min(SMALL_MEMORY);
         (bytes as u64 * memory / SMALL_MEMORY) as usize
+    }
+
+    /// The most state of clients that coordinators load. With more, the node could run out of memory.
+    pub(crate) fn loaded_state_bytes_max(self) -> usize {
+        usize::try_from(self.memory.unwrap_or(u64::MAX) / 8 * 5).unwrap_or(usize::MAX)
     }
 
     /// Divides the file descriptors, if `connections_max` connections are allowed.
@@ -73,6 +79,13 @@ pub(crate) fn default_of(key: &str, machine: Machine) -> Option<(u64, String)> {
                  {high}"
             );
             Some((share.clamp(low, high), how))
+        }
+        "ottla.client.state.bytes" => {
+            let memory = machine.memory?;
+            let how = format!(
+                "default: a quarter of the {memory} bytes of memory that the process may use"
+            );
+            Some(((memory / 4).max(STATE_BYTES_MIN), how))
         }
         "ottla.disk.threads" => {
             let how = "default: two for each core, but 16 to 64".to_owned();
@@ -170,6 +183,9 @@ mod tests {
             32 << 20
         );
         assert_eq!(value_of("ottla.disk.threads", 0), 32);
+        for (of, value) in [(256 << 20, 64 << 20), (0, 16 << 20)] {
+            assert_eq!(value_of("ottla.client.state.bytes", of), value);
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ const OWN_DEFAULTS: &[&str] = &[
     "log.cleaner.dedupe.buffer.size",
     "log.dirs",
     "max.connections",
+    "ottla.client.state.bytes",
     "ottla.disk.journal.max.bytes",
     "ottla.disk.threads",
     "ottla.log.cache.bytes",
@@ -120,6 +121,7 @@ pub fn broker_config(settings: &Settings, cores: usize, machine: Machine) -> Res
             journal_bytes: u64::try_from(broker.disk_journal_bytes).unwrap_or(0),
             journal_bytes_max: u64::try_from(broker.disk_journal_max_bytes).unwrap_or(0),
             disk_reserve_bytes: u64::try_from(broker.disk_reserve_bytes).unwrap_or(0),
+            loaded_state_bytes_max: machine.loaded_state_bytes_max(),
             ..Limits::default()
         },
         static_configs,

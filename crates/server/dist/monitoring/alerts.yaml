@@ -81,6 +81,22 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has offline or damaged replicas."
           description: "Read the node's log, and docs/operating/disks.md."
+      - alert: ClientStateHigh
+        # The largest holder gives the alert its labels. A node that knows none has loaded or replicated its state.
+        expr: >-
+          (topk by (job, instance) (1, ottla_client_state_holder_bytes) or on (job, instance) ottla_client_state_used_bytes)
+          and on (job, instance) ottla_client_state_used_bytes >= 0.6 * ottla_client_state_budget_bytes
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Groups and producers fill {{ $labels.instance }}. Largest holder: {{ $labels.principal }} {{ $labels.address }} {{ $labels.client_id }}."
+          description: "Make that client reuse its ids. `ottla cluster health` names further ones."
+      - alert: ClientStateRefused
+        expr: increase(ottla_client_state_refusals_total[10m]) > 0 or ottla_client_state_stalled_coordinators > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} has no memory for more groups and producers of some clients."
+          description: "Run `ottla cluster health`, and then `ottla cluster trim`."
       - alert: DiskUnusable
         expr: ottla_log_dir_unusable == 1
         labels: {severity: critical}

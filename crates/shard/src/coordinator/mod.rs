@@ -4,9 +4,11 @@
 //! [`on_topic`]. `state_machine::Runtime` runs all of them.
 
 pub(crate) mod backlog;
+mod holdings;
 pub(crate) mod questions;
 
 use std::any::Any;
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Clock, Entropy, Env};
@@ -14,15 +16,19 @@ use flow::wait::rare_pause;
 use group::GroupCoordinator;
 use partition::{Fence, Replica};
 use share::coordinator::ShareCoordinator;
-use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Step, Unavailable};
+use state_machine::{
+    Footprint, Host, Proposal, Refused, Runtime, Standing, StateMachine, Step, Unavailable,
+};
 use storage::error::ReadError;
 use tokio::sync::oneshot;
 use txn::TransactionCoordinator;
 use types::{ErrorCode, NextOffset, Offset, ProducerId, TopicPartition, sometimes};
 
+use self::holdings::Holdings;
 use super::partition::Partition;
 use super::{DeleteRecords, ShardConfig};
 use crate::errands::Errand;
+use crate::ledger::{Client, Kind, Ledger};
 use crate::partition::recovery::Tally;
 use crate::task::timers::{Alarm, Timer};
 use crate::task::work::{Job, Work};
@@ -31,12 +37,20 @@ use crate::{MarkerOrder, ReplicaObserver, Writer};
 /// How much to read at once during a replay. The shard does nothing else while it replays them.
 const REPLAY_BYTES: usize = 128 * 1024;
 
+/// How often a load that waits for memory tries again.
+const LOAD_PAUSE_MS: i64 = 20;
+
 /// A coordinator core.
 pub(crate) trait Coordinates:
-    StateMachine<Request: Send, Response: Send, Record: Send, Soft: Send> + Send + Sized + 'static
+    StateMachine<Request: Send, Response: Send, Record: Send, Soft: Send>
+    + Footprint
+    + Send
+    + Sized
+    + 'static
 {
     /// The topic for its records.
     const TOPIC: &'static str;
+    const KIND: Kind;
 
     /// A core without any state.
     fn new<E: Env>(env: &E, config: &ShardConfig, partition: TopicPartition) -> Self;
@@ -65,6 +79,7 @@ pub(crate) trait Coordinates:
 
 impl Coordinates for GroupCoordinator {
     const TOPIC: &'static str = metadata::names::OFFSETS_TOPIC;
+    const KIND: Kind = Kind::Groups;
 
     fn new<E: Env>(env: &E, config: &ShardConfig, partition: TopicPartition) -> GroupCoordinator {
         // Each load needs other member ids.
@@ -106,6 +121,7 @@ impl Coordinates for GroupCoordinator {
 
 impl Coordinates for TransactionCoordinator {
     const TOPIC: &'static str = metadata::names::TRANSACTIONS_TOPIC;
+    const KIND: Kind = Kind::Transactions;
 
     fn new<E: Env>(env: &E, config: &ShardConfig, _: TopicPartition) -> TransactionCoordinator {
         let mut settings = config.transactions;
@@ -113,6 +129,11 @@ impl Coordinates for TransactionCoordinator {
             settings.first_epoch.0 = txn::LAST_EPOCH.0 - 2;
         }
         TransactionCoordinator::new(settings, config.errands.next_load())
+    }
+
+    fn refresh(&mut self, _: &Replica, config: &ShardConfig) {
+        let image = config.replication.image();
+        self.trim(image.broker_config().client_state_trim_before);
     }
 
     fn doubt_clock(&mut self, lead_ms: impl FnOnce(i64) -> i64) {
@@ -145,6 +166,7 @@ impl Coordinates for TransactionCoordinator {
 
 impl Coordinates for ShareCoordinator {
     const TOPIC: &'static str = metadata::names::SHARE_STATE_TOPIC;
+    const KIND: Kind = Kind::Shares;
 
     fn new<E: Env>(_: &E, config: &ShardConfig, _: TopicPartition) -> ShareCoordinator {
         ShareCoordinator::new(config.replication.image())
@@ -179,19 +201,20 @@ pub(crate) fn on_topic<E: Env>(
     topic: &str,
     partition: TopicPartition,
     life: Fence,
+    ledger: &Arc<Ledger>,
 ) -> Option<Box<dyn Coordinator<E>>> {
     match topic {
-        <GroupCoordinator as Coordinates>::TOPIC => {
-            Some(Box::new(Hosted::<GroupCoordinator>::new(partition, life)))
-        }
+        <GroupCoordinator as Coordinates>::TOPIC => Some(Box::new(
+            Hosted::<GroupCoordinator>::new(partition, life, ledger),
+        )),
         <TransactionCoordinator as Coordinates>::TOPIC => {
             Some(Box::new(Hosted::<TransactionCoordinator>::new(
-                partition, life,
+                partition, life, ledger,
             )))
         }
-        <ShareCoordinator as Coordinates>::TOPIC => {
-            Some(Box::new(Hosted::<ShareCoordinator>::new(partition, life)))
-        }
+        <ShareCoordinator as Coordinates>::TOPIC => Some(Box::new(
+            Hosted::<ShareCoordinator>::new(partition, life, ledger),
+        )),
         _ => None,
     }
 }
@@ -240,6 +263,8 @@ pub struct Asked<M: StateMachine> {
     pub request: M::Request,
     /// Set if the records of the request belong to a transaction.
     pub writer: Option<Box<Writer>>,
+    /// Who holds the state that the request creates. Requests of nodes have none, and are never refused for lack of room.
+    pub client: Option<Client>,
     /// It is dropped with the request, when the coordinator has decided or refused.
     pub unread: Option<oneshot::Sender<()>>,
     pub reply: Reply<M>,
@@ -262,16 +287,40 @@ struct Hosted<M: Coordinates> {
     alarm: Alarm,
     /// Whether it is already counted in the summary of the start.
     is_counted: bool,
+    holdings: Holdings,
+    /// The load and the offset of a read that has not begun.
+    next_read: Option<(u64, Offset)>,
 }
 
 impl<M: Coordinates> Hosted<M> {
-    fn new(partition: TopicPartition, life: Fence) -> Hosted<M> {
+    fn new(partition: TopicPartition, life: Fence, ledger: &Arc<Ledger>) -> Hosted<M> {
         let name = format!("{}-{}", M::TOPIC, partition.partition.0);
         Hosted {
             life,
             runtime: Runtime::new(name),
             alarm: Alarm::default(),
             is_counted: false,
+            holdings: Holdings::new(ledger, M::KIND),
+            next_read: None,
+        }
+    }
+
+    /// Tells the ledger whether the core loads, and starts the next read if there is memory for it.
+    fn load_on<E: Env>(&mut self, partition: &mut Partition<E>, work: &mut Work<E>) {
+        let (loading, holdings) = (self.runtime.loading_core(), &mut self.holdings);
+        let is_active = self.runtime.core().is_some();
+        if !is_active {
+            holdings.reset(loading.map_or(0, M::stored_bytes));
+        }
+        let replicas = partition.state.registration.replicas.len();
+        (holdings.seat).lead(usize::from(is_active || loading.is_some()) * replicas);
+        let Some(core) = loading else {
+            self.next_read = None;
+            return holdings.seat.end_load();
+        };
+        let may_load = |_: &mut _| holdings.seat.may_load(core.stored_bytes());
+        if let Some((load, from)) = self.next_read.take_if(may_load) {
+            read(partition, work, self.life, load, from);
         }
     }
 }
@@ -286,16 +335,22 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
         let mut host = OnPartition {
             partition,
             work,
-            life,
+            holdings: &mut self.holdings,
+            next_read: &mut self.next_read,
+            client: None,
         };
+        let (bytes, was_loading) = (host.holdings.bytes(), runtime.is_loading());
         match event {
             Event::Partition => runtime.follow(now, &mut host),
             Event::Marker {
                 producer_id,
                 committed,
             } => {
+                let keys = runtime.core().map(|it| it.keys_in_transaction(producer_id));
                 runtime.marker_appended(producer_id, committed);
-                if let Some(core) = runtime.core() {
+                if let Some((core, soft)) = runtime.state() {
+                    let keys = keys.iter().flatten().map(|it| &**it);
+                    host.holdings.measure((core, soft), keys, None);
                     host.observe(Step::Marked(core, producer_id));
                 }
             }
@@ -324,6 +379,12 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
                 let question: Box<dyn Any> = question;
                 // The topic determines the type of the requests, so others do not arrive here.
                 if let Ok(asked) = question.downcast::<Asked<M>>() {
+                    let over_budget = || {
+                        let (state, client) = runtime.state().zip(asked.client.as_ref())?;
+                        host.holdings
+                            .admit(now.mono, state, &asked.request, client)
+                            .err()
+                    };
                     let state = &host.partition.state;
                     if state.would_use_reserve(None)
                         && M::only_stores(&asked.request)
@@ -331,11 +392,23 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
                     {
                         state.leave_isr_for_disk();
                         asked.refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    } else if let Some(error) = over_budget() {
+                        asked.refuse(error);
                     } else {
+                        host.client = asked.client;
                         runtime.ask(now, asked.request, asked.reply, &mut host);
                     }
                 }
             }
+        }
+        self.load_on(partition, work);
+        if self.holdings.bytes() > bytes || self.next_read.is_some() {
+            work.node.config.ledger.watch(now.mono);
+        }
+        let runtime = &mut self.runtime;
+        // A trim can have begun during the load, and the next step may be far away.
+        if was_loading && let Some(core) = runtime.core_mut() {
+            core.refresh(&partition.state.replica, &work.node.config);
         }
         if let Some(core) = runtime.core()
             && !std::mem::replace(&mut self.is_counted, true)
@@ -343,7 +416,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
             work.tally += Tally::of_coordinator(core.count());
         }
         let timer = Timer::Coordinator(partition.state.id);
-        work.timers.set(&mut self.alarm, runtime.next_tick(), timer);
+        let next_try = self.next_read.map(|_| now.mono.after_ms(LOAD_PAUSE_MS));
+        work.timers
+            .set(&mut self.alarm, runtime.next_tick().or(next_try), timer);
         work.slice.spend(
             match work.node.env.buggify("a step of a coordinator takes long") {
                 true => Duration::MAX,
@@ -366,7 +441,10 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
 struct OnPartition<'a, E: Env> {
     partition: &'a mut Partition<E>,
     work: &'a mut Work<E>,
-    life: Fence,
+    holdings: &'a mut Holdings,
+    next_read: &'a mut Option<(u64, Offset)>,
+    /// The sender of the request that is being decided.
+    client: Option<Client>,
 }
 
 impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
@@ -393,6 +471,7 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
             self.partition.state.replica.has_min_isr(),
             "a coordinator loads only if its writes can commit"
         );
+        self.holdings.reset(0);
         let core = M::new(
             &self.work.node.env,
             &self.work.node.config,
@@ -402,30 +481,11 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
     }
 
     fn read(&mut self, load: u64, from: Offset) {
-        let (id, life) = (self.partition.state.id, self.life);
-        let end = self.partition.state.replica.log_end();
-        let env = self.work.node.env.clone();
-        let bytes = if env.buggify("coordinator replays one batch") {
-            1
-        } else {
-            REPLAY_BYTES
-        };
-        let plan = (self.partition.state.driver.log).read(from, end, bytes, true);
-        self.work.recovering += 1;
-        self.work.jobs.push(Box::pin(async move {
-            rare_pause(&env, "coordinator loads slowly", 50).await;
-            let read = match plan {
-                Ok(plan) => plan.run().await,
-                Err(error) => Err(error),
-            };
-            let batches = read.map(|read| protocol::Records::from_chunks(read.chunks).into_bytes());
-            let read = ReadLog {
-                life,
-                load,
-                batches,
-            };
-            Job::Replay(id, read)
-        }));
+        *self.next_read = Some((load, from));
+    }
+
+    fn decided(&mut self, core: &M, soft: &M::Soft, records: &[M::Record]) {
+        (self.holdings).decided((core, soft), records, self.client.as_ref());
     }
 
     fn append(&mut self, proposal: Proposal) -> Result<NextOffset, Refused> {
@@ -465,4 +525,38 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
         // The caller may have gone.
         let _ = waiter.send(answer);
     }
+}
+
+/// Starts to read a part of a coordinator's log.
+fn read<E: Env>(
+    partition: &mut Partition<E>,
+    work: &mut Work<E>,
+    life: Fence,
+    load: u64,
+    from: Offset,
+) {
+    let id = partition.state.id;
+    let end = partition.state.replica.log_end();
+    let env = work.node.env.clone();
+    let bytes = if env.buggify("coordinator replays one batch") {
+        1
+    } else {
+        REPLAY_BYTES
+    };
+    let plan = (partition.state.driver.log).read(from, end, bytes, true);
+    work.recovering += 1;
+    work.jobs.push(Box::pin(async move {
+        rare_pause(&env, "coordinator loads slowly", 50).await;
+        let read = match plan {
+            Ok(plan) => plan.run().await,
+            Err(error) => Err(error),
+        };
+        let batches = read.map(|read| protocol::Records::from_chunks(read.chunks).into_bytes());
+        let read = ReadLog {
+            life,
+            load,
+            batches,
+        };
+        Job::Replay(id, read)
+    }));
 }

@@ -6,6 +6,9 @@ use types::{Mono, NextOffset, ProducerId};
 
 use crate::state::PartitionState;
 
+/// A trim keeps a producer for so long, because it may still retry. By default, clients give up after five minutes at most.
+const TRIMMED_IDLE_MS_MIN: i64 = 600_000;
+
 pub(crate) struct Expiry {
     /// The ages of the log's batches count up to this time.
     aged_at: Mono,
@@ -61,5 +64,9 @@ pub(crate) fn keep<E: Env>(state: &mut PartitionState<E>, end: NextOffset) {
 
 fn expiration_ms<E: Env>(state: &PartitionState<E>) -> i64 {
     let image = state.node.config.replication.image();
-    image.broker_config().producer_id_expiration_ms.into()
+    let config = image.broker_config();
+    let trimmed_ms = config.client_state_trim_before.map_or(i64::MAX, |before| {
+        (state.node.now().wall.0.saturating_sub(before.0)).max(TRIMMED_IDLE_MS_MIN)
+    });
+    trimmed_ms.min(config.producer_id_expiration_ms.into())
 }

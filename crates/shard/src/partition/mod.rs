@@ -50,6 +50,7 @@ use crate::task::work::{Job, Work};
 use crate::tiers::replica::{contradicted_head, start_anew};
 use crate::write::appends::{Appends, append_error};
 use crate::write::policy;
+use crate::write::producer_claims::ProducerClaims;
 
 const LOGGER: &str = "ottla_broker::shard::partition";
 
@@ -70,6 +71,7 @@ pub(crate) struct Partition<E: Env> {
     alarm: Alarm,
     pub gate: Gate<Write>,
     pub appends: Appends,
+    producer_claims: ProducerClaims,
     consumers: Consumers,
     followers: Fetches,
     demand: Demand,
@@ -117,6 +119,7 @@ impl<E: Env> Partition<E> {
             alarm: Alarm::default(),
             gate: Gate::default(),
             appends: Appends::default(),
+            producer_claims: ProducerClaims::new(&work.node),
             consumers: Consumers::default(),
             followers: Fetches::default(),
             demand: Demand::None,
@@ -296,6 +299,7 @@ impl<E: Env> Partition<E> {
         if let (Some(input), Some(observer)) = (observed, &work.node.config.observer) {
             observer.replica_stepped(&self.state.replica, &input, &effects);
         }
+        self.producer_claims.count(&self.state);
         if !is_routine || !effects.is_empty() {
             work.dirty.push(self.state.id);
         }

@@ -17,6 +17,7 @@ impl<E: Env> Partition<E> {
     ) -> Option<ProducerId> {
         let (input, next) = expiry::check(&self.state, from);
         self.step(work, input, None);
+        (self.producer_claims).release(self.state.replica.producers(), from, next);
         (self.state.driver.log).set_expired_end(self.state.replica.expired_end());
         next
     }

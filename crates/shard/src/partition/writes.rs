@@ -33,9 +33,16 @@ impl<E: Env> Partition<E> {
         if produce.stored.is_some() {
             point_to_bucket(&self.state, &mut produce);
         }
+        let newcomer = produce.client.take();
         if let Some((input, offered)) = self.appends.offer(&self.state, produce, origin) {
             let batch = &offered.batch;
             self.step(work, input, Some((&batch.bytes, &batch.header)));
+            let id = batch.header.producer_id;
+            if let Some(client) = newcomer
+                && self.state.replica.producers().producer(id).is_some()
+            {
+                self.producer_claims.add(id, &client);
+            }
             self.appends.decided(&self.state, offered);
         }
     }

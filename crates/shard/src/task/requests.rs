@@ -117,6 +117,8 @@ impl<E: Env> Shard<E> {
                 let _ = reply.send(states.collect());
             }
             ShardMessage::Ask(partition, question) => self.ask_later(partition, question),
+            // Each coordinator then has a step, in which it reads the setting.
+            ShardMessage::Trim => self.work.dirty.extend(self.slots.keys()),
             ShardMessage::ReadFailed(partition, fence, error) => {
                 if let Ok((partition, work)) = self.open_slot(&partition) {
                     partition.read_failed(work, fence, &error);

@@ -297,6 +297,7 @@ impl<E: Env> Shard<E> {
                 &install.topic,
                 install.partition,
                 log.recovered.fence,
+                &work.node.config.ledger,
             ),
             partition: Partition::new(work, &install, log),
             questions: Questions::default(),

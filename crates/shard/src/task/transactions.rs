@@ -13,6 +13,7 @@ use super::work::Work;
 use crate::coordinator::{Event, Question};
 use crate::errands::Errand;
 use crate::message::Produce;
+use crate::write::producer_claims;
 use crate::write::requests::Request;
 use crate::{Verification, WriteMarker, Writer};
 
@@ -36,6 +37,9 @@ impl Write {
 impl<E: Env> Hosted<E> {
     pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce) {
         if let Some(error) = self.partition.appends.refusal(&self.partition.state) {
+            return produce.refuse(error);
+        }
+        if let Err(error) = producer_claims::admit(&self.partition.state, &mut produce) {
             return produce.refuse(error);
         }
         match produce.writer.take() {

@@ -12,6 +12,7 @@
 //! * After a leader has read the state, no earlier leader can write it.
 //! * Only [`Initialize`] with a higher state epoch lowers the start offset or revives a record.
 
+mod footprint;
 mod record;
 mod requests;
 
@@ -22,6 +23,7 @@ use metadata::Image;
 use state_machine::{Decision, StateMachine, Ticket, With};
 use types::{LeaderEpoch, Mono, NextOffset, Now, Offset, TimestampMs, knob};
 
+use self::footprint::batches_of;
 use crate::state::{ShareKey, StateBatch, merge};
 
 pub use record::Record;
@@ -80,6 +82,8 @@ pub struct ShareCoordinator {
     /// Each with the number of updates since its last snapshot.
     partitions: BTreeMap<ShareKey, (Snapshot, i64)>,
     replayed: usize,
+    /// The number of batches in `partitions`.
+    batches: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -101,6 +105,7 @@ impl ShareCoordinator {
             log_end: NextOffset(0),
             partitions: BTreeMap::new(),
             replayed: 0,
+            batches: 0,
         }
     }
 
@@ -193,15 +198,19 @@ impl StateMachine for ShareCoordinator {
         self.replayed += 1;
         match record {
             Record::Snapshot(key, Some(snapshot)) => {
-                self.partitions.insert(key.clone(), (snapshot.clone(), 0));
+                let old = self.partitions.insert(key.clone(), (snapshot.clone(), 0));
+                self.batches += snapshot.progress.batches.len();
+                self.batches -= batches_of(old.as_ref());
             }
             Record::Snapshot(key, None) => {
-                self.partitions.remove(key);
+                self.batches -= batches_of(self.partitions.remove(key).as_ref());
             }
             // A log that Kafka has pruned can begin with updates. A snapshot follows them.
             Record::Update { key, update, .. } => {
                 if let Some((snapshot, updates)) = self.partitions.get_mut(key) {
+                    self.batches -= snapshot.progress.batches.len();
                     snapshot.progress = snapshot.progress.with(update);
+                    self.batches += snapshot.progress.batches.len();
                     *updates += 1;
                 }
             }

@@ -51,6 +51,10 @@ fn encode_row(entry: ProducerRow) -> [u8; ENTRY] {
 /// Returns `None` if the content is damaged.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Option<Vec<ProducerRow>> {
+    rows(bytes).map(Iterator::collect)
+}
+
+fn rows(bytes: &[u8]) -> Option<impl Iterator<Item = ProducerRow>> {
     if bytes.len() < HEAD + 4 {
         return None;
     }
@@ -72,12 +76,13 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<ProducerRow>> {
         coordinator_epoch: entry.get_i32(),
         current_txn_first_offset: Some(Offset(entry.get_i64())).filter(|first| first.0 >= 0),
     });
-    Some(entries.collect())
+    Some(entries)
 }
 
 /// Returns `None` if the content is damaged.
 pub(crate) fn restore(bytes: &[u8]) -> Option<ProducerState> {
-    decode(bytes).map(|rows| ProducerState::from_rows(Mono::default(), rows))
+    // Without a list of the rows, a start needs no more memory than writing the snapshot did.
+    rows(bytes).map(|rows| ProducerState::from_rows(Mono::default(), rows))
 }
 
 #[cfg(test)]

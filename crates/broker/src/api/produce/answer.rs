@@ -87,6 +87,7 @@ impl Answer {
             partition,
             batch,
             writer,
+            client,
             acks,
             ..
         } = accepted;
@@ -100,6 +101,7 @@ impl Answer {
             partition,
             batch,
             writer,
+            client,
             acks,
             timeout_ms: self.timeout_ms,
             held: None,
@@ -250,6 +252,10 @@ fn place_result(out: &mut PartitionProduceResponse, result: Result<Produced, Err
             out.log_append_time_ms = appended.log_append_time.0;
             out.log_start_offset = log_start.0;
         }
-        Err(error) => out.error_code = error.0,
+        Err(error) => {
+            out.error_code = error.0;
+            out.error_message = (error == ErrorCode::THROTTLING_QUOTA_EXCEEDED)
+                .then_some(Str::from_static(state_machine::NO_ROOM));
+        }
     }
 }

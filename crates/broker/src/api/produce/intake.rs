@@ -11,6 +11,7 @@ use protocol::produce_request::TopicProduceData;
 use protocol::{ProduceRequest, Str};
 use records::Validated;
 use shard::Writer;
+use shard::ledger::Client;
 use types::{ErrorCode, Mono, TopicPartition, Wall};
 
 use super::checks::{Refusal, Validator, admit};
@@ -44,6 +45,8 @@ pub(super) struct Accepted {
     pub partition: TopicPartition,
     pub batch: Validated,
     pub writer: Option<Box<Writer>>,
+    /// Set if the batch has a producer.
+    pub client: Option<Client>,
     pub acks: Acks,
     /// Whether it goes to the source of a link.
     pub is_forwarded: bool,
@@ -116,6 +119,7 @@ impl<'a, E: Env> Intake<'a, E> {
             partition,
             is_forwarded,
             writer: self.writer_of(&batch, call.to.version)?,
+            client: (batch.header.producer_id.0 >= 0).then(|| call.client()),
             batch,
             acks: self
                 .acks

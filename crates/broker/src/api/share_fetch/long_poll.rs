@@ -23,6 +23,7 @@ use crate::share::led_here;
 pub(super) struct Poll<E: Env> {
     pub context: Arc<Context<E>>,
     pub access: Access,
+    pub client: shard::ledger::Client,
     pub member: Member,
     pub partitions: Vec<TopicPartition>,
     pub demand: Demand,
@@ -169,6 +170,7 @@ impl<E: Env> Poll<E> {
                 };
                 registry.send_or_start(
                     &self.context.share,
+                    &self.client,
                     key,
                     Message::Fetch { waiter, is_first },
                 );

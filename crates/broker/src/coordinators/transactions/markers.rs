@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 use txn::{MarkersWritten, Partitions, Producer, by_topic};
 use types::{ErrorCode, sometimes};
 
-use crate::coordinators::Coordinators;
 use crate::coordinators::lanes::{Batched, COMMIT_MS, Lanes};
+use crate::coordinators::{Coordinators, Origin};
 
 impl Batched for WriteTxnMarkersRequest {
     type Item = WritableTxnMarker;
@@ -108,7 +108,7 @@ pub(crate) async fn deliver<E: Env>(
         results,
     };
     // If the coordinator has gone, its successor writes the markers again.
-    drop(super::ask_partition(coordinators, Ok(coordinator), report).await);
+    drop(super::ask_partition(coordinators, Origin::default(), Ok(coordinator), report).await);
 }
 
 /// Puts the markers into the queues of the shards. The future ends when they are committed.

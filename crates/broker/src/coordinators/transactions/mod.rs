@@ -19,11 +19,12 @@ use txn::TransactionCoordinator;
 use types::{ErrorCode, TopicPartition};
 
 use crate::coordinators;
-use crate::coordinators::Coordinators;
+use crate::coordinators::{Coordinators, Origin};
 
 /// Puts a request into the queue of the coordinator of `transactional_id` on this node.
 pub(crate) async fn ask<E: Env, R, T>(
     coordinators: &Coordinators<E>,
+    origin: Origin,
     transactional_id: &str,
     request: R,
 ) -> impl Future<Output = Result<T, ErrorCode>> + Send + use<E, R, T>
@@ -34,11 +35,12 @@ where
         "" => Err(ErrorCode::INVALID_REQUEST),
         id => coordinators::partition_of(&coordinators.cluster.image(), TRANSACTIONS_TOPIC, id),
     };
-    ask_partition(coordinators, partition, request).await
+    ask_partition(coordinators, origin, partition, request).await
 }
 
 pub(crate) async fn ask_partition<E: Env, R, T>(
     coordinators: &Coordinators<E>,
+    origin: Origin,
     partition: Result<TopicPartition, ErrorCode>,
     request: R,
 ) -> impl Future<Output = Result<T, ErrorCode>> + Send + use<E, R, T>
@@ -46,7 +48,7 @@ where
     R: Kind<txn::Response, Answer = Result<T, ErrorCode>> + Into<txn::Request>,
 {
     let asked = coordinators
-        .submit::<TransactionCoordinator, R>(partition, None, request)
+        .submit::<TransactionCoordinator, R>(partition, origin, request)
         .await;
     async move { asked.await.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?? }
 }

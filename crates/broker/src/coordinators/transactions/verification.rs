@@ -13,13 +13,14 @@ use protocol::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use shard::ledger::Client;
 use shard::{ShardMessage, Verification, Writer};
 use txn::{AddPartitions, Partitions, Producer, VerifyPartitions, by_topic};
 use types::{ErrorCode, sometimes};
 
 use crate::coordinators;
-use crate::coordinators::Coordinators;
 use crate::coordinators::lanes::{Batched, Lanes};
+use crate::coordinators::{Coordinators, Origin};
 
 impl Batched for AddPartitionsToTxnRequest {
     type Item = AddPartitionsToTxnTransaction;
@@ -95,7 +96,7 @@ pub(crate) async fn verify<E: Env>(
 
 pub(crate) enum Sender<'a> {
     /// The function checks that it may write to a topic.
-    Producer(&'a (dyn Fn(&str) -> Result<(), ErrorCode> + Sync)),
+    Producer(&'a (dyn Fn(&str) -> Result<(), ErrorCode> + Sync), Client),
     Broker,
 }
 
@@ -109,8 +110,8 @@ pub(crate) async fn serve<E: Env>(
     let (image, id) = (coordinators.cluster.image(), question.transactional_id);
     let (mut partitions, mut refused) = (Partitions::new(), BTreeMap::new());
     for topic in question.topics {
-        let allowed = match sender {
-            Sender::Producer(check) => check(&topic.name),
+        let allowed = match &sender {
+            Sender::Producer(check, _) => check(&topic.name),
             Sender::Broker => Ok(()),
         };
         let known = allowed.map(|()| image.topic(&topic.name));
@@ -131,15 +132,19 @@ pub(crate) async fn serve<E: Env>(
         partitions: partitions.clone(),
         is_from_broker: matches!(sender, Sender::Broker),
     };
+    let origin = match sender {
+        Sender::Producer(_, client) => Origin::of(client),
+        Sender::Broker => Origin::default(),
+    };
     let outside = if !refused.is_empty() {
         sometimes!(Common: "a transaction names an unknown or forbidden partition");
         std::future::ready(Err(ErrorCode::OPERATION_NOT_ATTEMPTED)).boxed()
     } else if question.verify_only {
-        super::ask(coordinators, &id, VerifyPartitions(request))
+        super::ask(coordinators, origin, &id, VerifyPartitions(request))
             .await
             .boxed()
     } else {
-        let added = super::ask(coordinators, &id, request).await;
+        let added = super::ask(coordinators, origin, &id, request).await;
         async { added.await.map(|()| Partitions::new()) }.boxed()
     };
     Box::pin(async move {

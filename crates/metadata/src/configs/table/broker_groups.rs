@@ -3,6 +3,10 @@
 use super::prelude::*;
 
 keys! {
+    "ottla.client.state.bytes" Long "1073741824" [AtLeast(1048576)] Medium ClusterWide
+        "Memory for the groups, offsets, producers, transactional ids and share state that clients create. From three quarters of it on, the clients that hold the most get no new state, and the rest is a reserve for the others. The default is a quarter of the memory." Implemented;
+    hidden "ottla.client.state.trim.before" Long "0" [AtLeast(0)] Low ClusterWide
+        "Groups without members, transactional ids and producers that were last used before this time are deleted. It is in milliseconds since 1970, and `ottla cluster trim` sets it. A producer stays for at least 10 minutes." Implemented;
     "group.initial.rebalance.delay.ms" Int "3000" [Any] Medium ReadOnly
         "How long a new group waits for more members before its first rebalance, at most. Unless this key is set, the wait ends when no member has come for 120 ms." Implemented;
     "group.min.session.timeout.ms" Int "6000" [Any] Medium ReadOnly

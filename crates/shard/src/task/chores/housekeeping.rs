@@ -65,6 +65,7 @@ impl<E: Env> Shard<E> {
             let next = now.after_ms(RETENTION_PAUSE_MS);
             return self.work.timers.add(next, Timer::Housekeeping);
         }
+        self.work.node.config.ledger.watch(now);
         self.tails.retain(|id| self.slots.contains_key(id));
         self.begin_checkpoints();
         let next = now.after_ms(self.work.node.config.retention_check_ms);
