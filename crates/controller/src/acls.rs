@@ -65,13 +65,15 @@ impl Controller {
         let mut delete = |filter| {
             let filter = Filter::new(filter).map_err(Refused::request)?;
             if comparisons > COMPARISONS_MAX {
-                return Err(Refused::too_large());
+                return Err(Refused::at_limit(format!(
+                    "The filters of one request can be compared with at most {COMPARISONS_MAX} rules. Send fewer filters, or name their resources."
+                )));
             }
             let candidates = acls.candidates(&filter).inspect(|_| comparisons += 1);
             let found: Vec<_> = candidates.filter(|(_, acl)| filter.matches(acl)).collect();
             room = room
                 .checked_sub(found.len())
-                .ok_or_else(Refused::too_large)?;
+                .ok_or_else(|| Refused::at_limit(format!("One request can delete at most {RECORDS_MAX} rules. Use narrower filters, in several requests.")))?;
             deleted.extend(found.iter().map(|(id, _)| *id));
             Ok(found.into_iter().map(|(_, acl)| matching(acl)).collect())
         };

@@ -9,7 +9,7 @@ use protocol::{CreatePartitionsRequest, CreatePartitionsResponse, MetadataRecord
 use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
-use crate::decided::Decided;
+use crate::decided::{Decided, RECORDS_MAX};
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
 use crate::placement::{Placer, add_elr};
@@ -109,7 +109,9 @@ impl Controller {
             ));
         }
         if additional as usize > room {
-            return Err(Refused::too_large());
+            return Err(Refused::at_limit(format!(
+                "One request can add at most {RECORDS_MAX} partitions. Add them in several steps."
+            )));
         }
         let replication_factor = topic.replication_factor();
         let partitions = match &request.assignments {

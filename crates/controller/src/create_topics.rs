@@ -25,6 +25,13 @@ pub(crate) struct Made {
     pub result: CreatableTopicResult,
 }
 
+fn too_many_partitions() -> Refused {
+    Refused::at_limit(format!(
+        "One request can create at most {RECORDS_MAX} topics, partitions and settings together. Create fewer topics at a time, \
+         or create the topic with fewer partitions and add the others afterwards."
+    ))
+}
+
 impl Controller {
     pub(crate) fn create_topics(
         &self,
@@ -44,10 +51,7 @@ impl Controller {
         let topics: Vec<&CreatableTopic> = request.topics.iter().filter(is_own).collect();
         let mut results = Vec::with_capacity(topics.len());
         if self.partitions_asked_for(&topics) > RECORDS_MAX as i64 {
-            let refused = Refused::new(
-                ErrorCode::POLICY_VIOLATION,
-                "Excessively large number of partitions per request.",
-            );
+            let refused = too_many_partitions();
             results.extend(
                 topics
                     .iter()
@@ -60,6 +64,9 @@ impl Controller {
             for topic in topics {
                 let made = self.create_topic(topic, &mut ids, &mut placer);
                 let taken = made.and_then(|made| {
+                    if made.records.len() > decided.room() {
+                        return Err(too_many_partitions());
+                    }
                     decided.take(made.records)?;
                     Ok(made.result)
                 });

@@ -24,12 +24,17 @@ impl Decided {
     /// **Errors**: POLICY_VIOLATION if there are too many.
     pub fn take(&mut self, more: Vec<MetadataRecord>) -> Result<(), Refused> {
         if more.len() > self.room() {
-            return Err(Refused::too_large());
+            return Err(Refused::at_limit(format!(
+                "One request can make at most {RECORDS_MAX} changes, such as new partitions, settings or rules. Split it into several requests."
+            )));
         }
         let records = more.into_iter().map(Record::new).collect::<Vec<_>>();
         let bytes = self.bytes + records.iter().map(size).sum::<usize>();
         if bytes > BYTES_MAX {
-            return Err(Refused::too_large());
+            return Err(Refused::at_limit(format!(
+                "The changes of one request can have at most {} MiB. Split it into several requests.",
+                BYTES_MAX >> 20
+            )));
         }
         self.bytes = bytes;
         self.records

@@ -121,7 +121,10 @@ impl Controller {
                 self.release_shared_objects(id, draft);
                 answer(Some(name), id, None);
             } else {
-                answer(Some(name), id, Some(Refused::too_large()));
+                let why = format!(
+                    "One request can delete at most {RECORDS_MAX} topics. Delete this one with the next."
+                );
+                answer(Some(name), id, Some(Refused::at_limit(why)));
             }
         }
         DeleteTopicsResponse {

@@ -31,12 +31,9 @@ impl Refused {
         Refused::new(ErrorCode::INVALID_REQUEST, message)
     }
 
-    /// The request would write too many records.
-    pub fn too_large() -> Refused {
-        Refused::new(
-            ErrorCode::POLICY_VIOLATION,
-            "Unable to perform excessively large batch operation.",
-        )
+    /// The request is beyond a hard limit. The message names the limit, and says what to do.
+    pub fn at_limit(message: impl Into<String>) -> Refused {
+        Refused::new(ErrorCode::POLICY_VIOLATION, message)
     }
 
     /// The error code and message of a response.

@@ -31,7 +31,10 @@ impl Controller {
         let may_resize = request.allow_replication_factor_change;
         let partitions: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
         if partitions > RECORDS_MAX {
-            let (error_code, error_message) = Refused::too_large().fields();
+            let why = format!(
+                "One request can move at most {RECORDS_MAX} partitions. Split it into several requests."
+            );
+            let (error_code, error_message) = Refused::at_limit(why).fields();
             return AlterPartitionReassignmentsResponse {
                 error_code,
                 error_message,

@@ -32,6 +32,9 @@ const STATIC: &[(&str, &str)] = &[
     ("log.dirs", "/var/lib/kafka"),
 ];
 
+const PARTITION_LIMIT: &str = "One request can create at most 10000 topics, partitions and settings together. Create fewer topics at a time, \
+    or create the topic with fewer partitions and add the others afterwards.";
+
 /// Deliberate differences: the case, the topic, resource or key, and our answer.
 const DEVIATIONS: &[(&str, &str, &str)] = &[
     // This key exists only for Kafka's own tests.
@@ -40,6 +43,10 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
         "bad31",
         "Configuration internal.segment.bytes cannot be set to 100: It exists for the tests of Apache Kafka.",
     ),
+    // Kafka does not name the limit.
+    ("many partitions", "many", PARTITION_LIMIT),
+    ("many in two", "many1", PARTITION_LIMIT),
+    ("many in two", "many2", PARTITION_LIMIT),
     // Kafka answers -1 without a message.
     ("unknown operation", "three", "Unknown operations type 7"),
     // In Kafka, a Java plugin could read this key.

@@ -64,7 +64,9 @@ impl Controller {
             return Ok(Vec::new());
         }
         if usize::try_from(wanted.partitions).is_ok_and(|it| it > RECORDS_MAX) {
-            return Err(Refused::too_large());
+            return Err(Refused::at_limit(format!(
+                "A link can copy a topic with fewer than {RECORDS_MAX} partitions. Leave this topic out of the link."
+            )));
         }
         let setting = |(name, value)| CreatableTopicConfig {
             name,

@@ -42,7 +42,7 @@ impl Caller<'_> {
         require(is_set(self.member_id), "MemberId can't be empty.")?;
         require(
             self.member_id.len() <= MEMBER_ID_BYTES_MAX,
-            "MemberId is too long.",
+            "MemberId is too long: it can have at most 2048 bytes.",
         )?;
         require(is_set(group_id), "GroupId can't be empty.")?;
         require(

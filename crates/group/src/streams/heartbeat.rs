@@ -272,7 +272,7 @@ fn tasks(lists: [&Vec<sent::TaskIds>; 3]) -> Result<Units<Streams>, Refusal> {
         count += ids.partitions.len() as i64;
         require(
             id.len() <= topology::ID_BYTES_MAX && count <= INPUT_PARTITIONS_MAX,
-            "The member reports too many tasks, or a subtopology id is too long.",
+            "The member reports more than 100000 tasks, or a subtopology id with more than 255 bytes.",
         )?;
         tasks.extend(ids.partitions.iter().map(|it| Task::new(role, id, *it)));
     }
@@ -283,7 +283,7 @@ fn task_offsets(sent: &[sent::TaskOffset]) -> Result<Arc<[TaskOffset]>, Refusal>
     let has_short_id = |it: &sent::TaskOffset| it.subtopology_id.len() <= topology::ID_BYTES_MAX;
     require(
         sent.len() as i64 <= INPUT_PARTITIONS_MAX && sent.iter().all(has_short_id),
-        "The member reports too many task offsets, or a subtopology id is too long.",
+        "The member reports more than 100000 task offsets, or a subtopology id with more than 255 bytes.",
     )?;
     let offsets = sent.iter().map(|it| TaskOffset {
         subtopology_id: it.subtopology_id.detached(),

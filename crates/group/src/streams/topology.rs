@@ -72,7 +72,7 @@ fn flaw(subtopologies: &[Subtopology]) -> Option<String> {
         let id = &it.subtopology_id;
         if !ids.insert(id) || id.len() > ID_BYTES_MAX {
             return Some(format!(
-                "The subtopology id {id} appears twice, or is too long."
+                "The subtopology id {id} appears twice, or has more than {ID_BYTES_MAX} bytes."
             ));
         }
         if inputs(it).next().is_none() {
