@@ -34,7 +34,7 @@ impl Kind for OldDisk {
 
     fn draw(plan: &mut Planner<'_>) {
         plan.add(Class::Losses, 50, 1, |rng| OldDisk {
-            age_ms: rng.magnitude(300, 6_000),
+            age_ms: rng.magnitude(200, 3_000),
             down_ms: down(rng),
             others_down_ms: rng.chance(750_000).then(|| down(rng)),
         });
