@@ -12,7 +12,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::{Node, Ran, TempDir, run, shell, take_first_byte, watchdog};
+use crate::common::{Node, Ran, TempDir, run, shell, watchdog};
 use serde_json::Value;
 
 const SMALL: &str = "ottla.disk.reserve.bytes=0\nottla.http.listener=127.0.0.1:0\n";
@@ -243,28 +243,6 @@ fn lint_judges_as_a_start_does() {
         assert_eq!(told.matches("server.properties:4").count(), 1, "{told}");
     }
     assert!(!dir.join("data").exists());
-}
-
-#[test]
-fn a_node_warns_if_only_one_of_its_log_directories_is_empty() {
-    let dir = TempDir::new();
-    fs::write(dir.join("file"), format!("{SMALL}log.dirs=first,second")).unwrap();
-    let start_warns = || {
-        let serve = "exec ottla serve --config file --listen 127.0.0.1:0 --output json \
-                     --log-format json 2>log";
-        let mut command = shell(serve, dir.path());
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let _watchdog = watchdog(&child);
-        take_first_byte(&mut child);
-        let killed = Command::new("kill").arg(child.id().to_string()).status();
-        assert!(killed.unwrap().success());
-        child.wait().unwrap();
-        (fs::read_to_string(dir.join("log")).unwrap()).contains("log_dir_formatted")
-    };
-    assert!(!start_warns(), "both are new");
-    assert!(!start_warns(), "both are known");
-    fs::remove_dir_all(dir.join("second")).unwrap();
-    assert!(start_warns());
 }
 
 #[test]

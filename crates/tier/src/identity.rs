@@ -155,7 +155,10 @@ impl Bucket {
         let folder = key::heartbeats_of(space);
         let is_confirmed = has_newest(heartbeats, image)
             || image.doubt() == Some(Doubt::Claimed)
-            || self.has_records_of(image, space).await?;
+            || match self.has_records_of(image, space).await {
+                Err(TierError::Store(error)) if crate::mounted::is_absent(&error) => false,
+                has_records => has_records?,
+            };
         if !is_confirmed {
             self.meter.note_broken(&folder, LACKS_RECORDS);
             return Err(unconfirmed(space, LACKS_RECORDS));

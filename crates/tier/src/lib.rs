@@ -12,7 +12,7 @@
 //! | [`key`] | the names of objects |
 //! | [`mod@format`] | the bytes of chunks, manifests, pages and metadata snapshots |
 //! | `bucket`, `hedge`, [`meter`] | checked reads and writes, their second tries, and the counts of their requests |
-//! | `identity` | whether a store is the cluster's bucket |
+//! | `identity`, `mounted` | whether a store is the cluster's bucket, and whether its folder is there |
 //! | `read` | the cache, reads by offset, searches by time, and retention |
 //! | [`shared`] | the objects that diskless partitions share, and reads through their pointers |
 //! | [`inventory`] | which objects a state of the metadata needs, and whether they are sound |
@@ -30,6 +30,7 @@ mod bucket;
 mod hedge;
 mod identity;
 pub mod meter;
+mod mounted;
 
 mod read;
 pub mod shared;
@@ -46,6 +47,7 @@ pub mod rewrite;
 pub mod sweep;
 
 pub use bucket::{Bucket, Part, TierError};
+pub use mounted::Mounted;
 pub use read::cache::{Cache, Downloads, Lookup, Miss, Waiter};
 pub use read::records::TieredBatches;
 pub use read::retention::{LocalRetention, Retention};

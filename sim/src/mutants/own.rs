@@ -130,6 +130,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "a read after a failed sync marks intact records as damaged"),
     bug("OWN-9700a7d", "controller", &["V5"], "controller",
         "a cancelled reassignment removes the last replica that has a log"),
+    bug("OWN-absent-starts-empty", "broker", &["L17"], "broker",
+        "an unmounted disk is formatted, and an only replica without its directory starts empty"),
     bug("OWN-acae1", "storage", &["L11", "L14"], "storage",
         "a topic takes the first block of the metadata log for its unsynced records"),
     bug("OWN-b100176", "storage", &["P1", "P3", "P4", "P6", "P7", "W3"], "storage",

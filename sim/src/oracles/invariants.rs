@@ -51,6 +51,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "A log has the marker of a clean stop only while that is true, and then it opens without a scan."),
     invariant("L16", "header-tells-the-time",
         "The maximum timestamp of a stored batch is that of its records, whatever its producer has claimed."),
+    invariant("L17", "absent-is-not-empty",
+        "A node writes no logs below the mount point of an absent disk, and the only copy of a log does not start empty while its directory is absent."),
     invariant("R1", "logs-match",
         "Batches with the same offset and leader epoch are the same on all replicas."),
     invariant("R2", "leader-complete",

@@ -260,6 +260,21 @@ impl World {
         })
     }
 
+    /// Durably moves a directory, and creates the parents of `to`. Returns whether there was one.
+    pub fn move_directory(&mut self, node: NodeId, from: &Path, to: &Path) -> bool {
+        self.disk(node, "move-directory", (0, 0), |disk, _| {
+            let parent = to.parent().unwrap_or(to);
+            let is_moved =
+                disk.tree.create_dir_all(parent).is_ok() && disk.tree.rename(from, to).is_ok();
+            for dir in parent.ancestors() {
+                if let Ok(dir) = disk.tree.lookup_dir(dir) {
+                    disk.tree.sync_dir(dir, u64::MAX);
+                }
+            }
+            is_moved
+        })
+    }
+
     /// Swaps the disks of two nodes.
     ///
     /// # Panics

@@ -65,6 +65,7 @@ impl<D: Disk> Publisher<D> {
         } else if registered == self.incarnation_id || mutant!("OTT-b") {
             if is_first {
                 strays::sweep(disk, &self.logs, &new, history).await;
+                strays::review_known(&self.logs, &new).await;
             }
             self.tell_shards(&new, is_first).await;
             (self.departures).note(env.clock().mono(), &self.image.borrow(), &new);
@@ -103,15 +104,22 @@ impl<D: Disk> Publisher<D> {
                     registration,
                 } => {
                     let me = new.node_id();
-                    let is_trusted = registration.replicas.len() > 1
+                    let is_only = registration.replicas.len() == 1;
+                    let is_relied_on = !is_only
                         && registration.directory(me).is_some()
-                        && registration.candidates().any(|id| id == me)
+                        && registration.candidates().any(|id| id == me);
+                    let is_known = self.logs.known().presence(partition).is_some()
+                        && !mutant!("OWN-absent-starts-empty");
+                    let lacks_directory = new.lacks_directory(&registration, me);
+                    // An only replica stays without a log until an operator accepts the loss.
+                    let is_awaited = is_only && lacks_directory && !registration.has_leader();
+                    let is_trusted = (is_relied_on || is_known)
                         && !(registration.last_known_elr.contains(&me) && mutant!("OWN-30"))
-                        && !new.lacks_directory(&registration, me);
+                        && !lacks_directory;
                     self.shard_map.fix(|| new.brokers().count());
                     self.logs.set_owner(&topic.name, partition);
                     let install = Install {
-                        expects_log: is_first && is_trusted && !mutant!("OTT-d/b"),
+                        expects_log: is_first && (is_awaited || is_trusted && !mutant!("OTT-d/b")),
                         working_dirs: new.broker(me).map_or(0, |it| it.log_dirs.len()),
                         partition,
                         topic: topic.name.clone(),

@@ -29,6 +29,28 @@ pub(crate) async fn sweep<D: Disk>(disk: &D, logs: &Logs<D>, image: &Image, hist
     }
 }
 
+/// Tells [`storage::known`] which logs the metadata expect on this node.
+pub(crate) async fn review_known<D: Disk>(logs: &Logs<D>, image: &Image) {
+    let (me, mut expected) = (image.node_id(), Vec::new());
+    for topic in image.topics() {
+        for (index, it) in topic.partitions.iter() {
+            if it.directory(me).is_some()
+                && it.candidates().any(|id| id == me)
+                && !image.lacks_directory(it, me)
+            {
+                expected.push(LogIdentity {
+                    cluster_id: None,
+                    topic_id: topic.id,
+                    topic: topic.name.to_string(),
+                    partition: topic.id_of(*index).partition,
+                });
+            }
+        }
+    }
+    logs.review_known(expected, |id| hosted(image, id).is_some())
+        .await;
+}
+
 async fn try_sweep<D: Disk>(
     disk: &D,
     logs: &Logs<D>,

@@ -19,7 +19,7 @@ use types::Wall;
 
 use super::tasks::Tasks;
 use crate::cluster::ClusterView;
-use crate::config::Roles;
+use crate::config::{BrokerConfig, Roles};
 use crate::context::Context;
 
 /// The shortest time between two uploads of offsets.
@@ -119,6 +119,19 @@ impl BucketTasks {
                 .await;
         });
         keeper
+    }
+}
+
+/// A folder can vanish without an error, so it gets a guard.
+pub(super) fn guarded(
+    store: Arc<dyn ObjectStore>,
+    config: &BrokerConfig,
+    applied: watch::Receiver<Arc<Image>>,
+) -> Arc<dyn ObjectStore> {
+    let url = config.static_configs.get("ottla.objects.url");
+    match url.is_some_and(|it| it.trim().starts_with("file://")) {
+        true => Arc::new(tier::Mounted::new(store, move || applied.borrow().clone())),
+        false => store,
     }
 }
 

@@ -28,7 +28,7 @@ use super::tasks::{Failure, Tasks};
 use super::{Node, StartError};
 use crate::cluster::confirmation::Confirmation;
 use crate::cluster::forward::ControllerHandle;
-use crate::cluster::log_dirs::{self, assignments, moves};
+use crate::cluster::log_dirs::{self, assignments, moves, vanished};
 use crate::cluster::membership::broker::Lifecycle;
 use crate::cluster::membership::neighbours::Neighbours;
 use crate::cluster::membership::voter::Applicant;
@@ -143,6 +143,7 @@ impl<E: Env> Node<E> {
                 .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         }
         quorum::owner::restore(env.disk(), &config.log_dir).await?;
+        log_dirs::open::check_first(env.disk(), &config).await?;
         let cluster_id = join::cluster_id(&env, &config).await?;
         let dir = LogDir::open(
             env.disk(),
@@ -203,7 +204,8 @@ impl<E: Env> Node<E> {
         let replication = Replication::new(replication_config(&config), image.clone());
         let (errands, errand_queue) = Errands::new();
         let bucket = (config.cluster.objects.clone())
-            .map(|it| BucketTasks::new(&env, it.0, &empty, config.limits.queued_request_bytes_max));
+            .map(|it| super::bucket::guarded(it.0, &config, applied.clone()))
+            .map(|it| BucketTasks::new(&env, it, &empty, config.limits.queued_request_bytes_max));
         let tiers = bucket.as_ref().map(|it| it.tiers.clone());
         let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, &tiers, errands);
         let is_broker = config.cluster.roles != Roles::Controller;
@@ -288,6 +290,8 @@ impl<E: Env> Node<E> {
         node.tasks.spawn("disk-watch", async move {
             futures_util::future::join3(disk.run(&watched), hangs, clock).await;
         });
+        let first_dir = vanished::watch_first(context.log_dirs.clone());
+        (node.tasks).spawn("first-dir", node.failure.clone().watch(first_dir));
         node.serve(listeners);
         node.keeper = bucket.map(|it| it.start(&context, &mut node.tasks));
         if is_broker {
@@ -400,12 +404,12 @@ impl<E: Env> Node<E> {
     fn watch_log_dirs(&mut self) {
         let (context, tasks) = (&self.context, &mut self.tasks);
         let count = context.shards.logs.placement().dirs().len();
-        // With one directory, the controller knows where the replicas are.
+        tasks.spawn("log-watch", vanished::watch_logs(context.log_dirs.clone()));
+        tasks.spawn(
+            "dir-assignments",
+            assignments::report(context.log_dirs.clone()),
+        );
         if count > 1 {
-            tasks.spawn(
-                "dir-assignments",
-                assignments::report(context.log_dirs.clone()),
-            );
             tasks.spawn("dir-moves", moves::run(context.log_dirs.clone()));
         }
         for index in 1..count {

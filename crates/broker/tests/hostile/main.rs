@@ -13,6 +13,7 @@ mod secured;
 mod site;
 mod stopped;
 
+mod absent_dirs;
 mod acknowledged;
 mod answers;
 mod attacks;

@@ -118,12 +118,12 @@ fn a_node_that_is_short_of_descriptors_reads_one_file_at_a_time() {
     assert!(ms > 12 * READ_MS, "{ms}");
 }
 
-/// Without reading ahead, each file is opened and read once.
+/// Without reading ahead, each file is opened and read once. The node also checks that each log is still there.
 #[test]
 pub fn only_a_fetch_of_few_files_reads_ahead() {
     let (_, few) = first_batches(&mut filled(limits().open_files), 4);
     let (_, many) = first_batches(&mut filled(limits().open_files), PARTITIONS);
-    assert!(few > 3 * 4 && many < 3 * PARTITIONS as u64, "{few} {many}");
+    assert!(few > 3 * 4 && many < 4 * PARTITIONS as u64, "{few} {many}");
 }
 
 /// A consumer makes these pauses before its fetches. Returns the partitions with records of each

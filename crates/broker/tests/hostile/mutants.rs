@@ -33,6 +33,8 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),
     ("OWN-4bacd", replication::a_replica_that_starts_anew_recognises_retries_of_deleted_batches),
     ("OWN-8e35d6", crate::followers::a_follower_goes_on_while_its_log_start_moves),
+    ("OWN-absent-starts-empty", crate::absent_dirs::an_only_replica_waits_for_its_directory),
+    ("OWN-absent-starts-empty", crate::absent_dirs::an_unmounted_disk_takes_no_records),
     ("OWN-founded-again", founding::a_broker_does_not_follow_a_second_founding),
     ("OWN-empty-follower", replication::an_empty_follower_does_not_delete_what_came_after_an_unclean_election),
     ("OWN-940ace", crate::answers::a_read_marks_no_damage_in_what_is_not_durable),

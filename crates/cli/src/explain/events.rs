@@ -64,6 +64,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "If another replica is in sync, it takes over. Otherwise stop the node, and run `ottla log repair DIR`.";
     "coordinator_unreachable" "Two brokers cannot reach each other. Their transaction and share coordinators have moved to brokers that reach all others."
         "Check the firewalls, advertised listeners and certificates of both. The coordinators return at the first rebalance after the repair.";
+    "data_mark_failed" "The node cannot write its mark into ottla.data.marks.dir, so a missing data directory would look like a first start."
+        "Create that directory, and let the node's user write to it.";
     "dead_letters_waiting" "A share group cannot write to its dead-letter topic. The records are kept, and the node tries again."
         "Remove the cause in the field `why`. `ottla group share describe GROUP` shows the records.";
     "decision_refused" "The log of a coordinator or of the controller refused a write. Its state is loaded again."
@@ -138,12 +140,18 @@ pub(super) const EVENTS: &[Event] = events! {
         "Do what the message says. `ottla link status NAME` shows whether this is still so.";
     "log_damaged" "The node has found damaged, unreadable or missing records in a log, or has lost the producer snapshot of deleted records."
         "Check the disk. If another replica is in sync, the node copies the log from there. Otherwise stop the node, and run `ottla log repair DIR`.";
+    "log_dir_absent" "A directory of log.dirs is missing, empty or another one, although the node has used it. The node writes nothing there."
+        "Mount its disk and restart the node. If the disk is lost, run the `ottla format` command in the message on an empty one.";
     "log_dir_failed" "A data directory has failed, and its replicas are offline."
         "Repair or replace the disk, then restart the node.";
-    "log_dir_formatted" "A directory of log.dirs was empty or missing. The node uses it as a new disk."
-        "If a disk with logs should be mounted there, stop the node and mount it.";
+    "log_dir_formatted" "A directory was added to log.dirs. The node uses it as a new disk."
+        "Nothing, if its disk is mounted.";
     "log_follows_bucket" "The new leader of a tiered partition lacks records that the bucket has, so its log starts anew after them."
         "Nothing after a restore. Otherwise a disk was lost or the election was unclean, and records that were not uploaded may be lost.";
+    "log_given_up" "An unclean election has accepted the loss of a missing log. The partition goes on without its records."
+        "Restore the records from a backup, and reset the offsets of its consumers.";
+    "log_missing" "The directory of a replica is missing or empty. The node copies it from another replica, or keeps the partition offline."
+        "Without another replica: bring the directory back and restart the node, or accept the loss with `ottla cluster partitions elect --unclean`.";
     "log_open_delayed" "Logs cannot be opened for now. The node tries again."
         "Check the free space and the limit on open files with `ottla doctor host`.";
     "log_overloaded" "A log refuses records, because 64 MiB wait for its disk. Producers get KAFKA_STORAGE_ERROR and try again."

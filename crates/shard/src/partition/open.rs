@@ -182,6 +182,9 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         install.working_dirs,
         logs.placement(),
     );
+    if matches!(source, Source::Disk(Mode::OrReplace)) {
+        logs.placement().leave_absent_dir(partition);
+    }
     let permits = match source {
         Source::Disk(_) if env.buggify("log opens alone") => OPENINGS_MAX,
         Source::Disk(_) if !mutant!("OWN-openings") => 1,

@@ -10,6 +10,7 @@ mod node;
 
 mod cut_off;
 mod defects;
+mod losses;
 mod room;
 
 use std::ops::Range;

@@ -22,7 +22,7 @@ use std::ops::Bound;
 use env::{Clock, Either3, Env, Spawner, race3};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use partition::{Defect, Remedy};
+use partition::Defect;
 use storage::Logs;
 use storage::write::log_driver::next_job;
 use tokio::sync::{mpsc, oneshot};
@@ -312,7 +312,8 @@ impl<E: Env> Shard<E> {
                     &opening.install.registration
                 }
                 Slot::Offline(install, defect) => {
-                    if work.node.treat(*id, &install.registration, *defect) == Remedy::Repair {
+                    is_needed |= work.node.is_gone(install, *defect);
+                    if work.node.treat_offline(install, *defect) {
                         to_replace.push(Install::clone(install));
                     }
                     &install.registration

@@ -217,7 +217,16 @@ impl<E: Env> Shard<E> {
                 }
                 (opening.install, opening.is_removed) = (install, false)
             }
-            Some(Slot::Offline(known, _)) => **known = install,
+            Some(Slot::Offline(known, defect)) => {
+                **known = install;
+                // The periodic check could miss a short time without a leader.
+                let node = &self.work.node;
+                let is_only = known.registration.replicas.len() == 1;
+                if is_only && node.is_gone(known, *defect) && node.treat_offline(known, *defect) {
+                    let install = Install::clone(known);
+                    self.replace(install);
+                }
+            }
             Some(Slot::Deleting(next)) => *next = Some(Box::new(install)),
             None if self.stopped.is_some() => {}
             None => {
@@ -267,9 +276,13 @@ impl<E: Env> Shard<E> {
             Ok(log) => self.host(*opening, log),
             Err(error) if tries_again => self.open_later(opening, &error),
             Err(error) => {
-                tracing::error!(target: LOGGER, event = "replica_offline",
-                    topic = &*opening.install.topic, partition = partition.partition.0,
-                    %error, "a log cannot be opened: the partition is offline");
+                if let StorageError::Missing { dir } = &error {
+                    self.work.node.log_missing(&opening.install, dir);
+                } else {
+                    tracing::error!(target: LOGGER, event = "replica_offline",
+                        topic = &*opening.install.topic, partition = partition.partition.0,
+                        %error, "a log cannot be opened: the partition is offline");
+                }
                 self.work.node.env.observe(Seen::WentOffline { partition });
                 opening.refuse_all(ErrorCode::KAFKA_STORAGE_ERROR);
                 let registration = &opening.install.registration;
@@ -278,7 +291,10 @@ impl<E: Env> Shard<E> {
                     _ if opening.mode == Mode::OrReplace => Defect::Unusable,
                     _ => Defect::Damaged(registration.leader_epoch),
                 };
-                self.work.node.treat(partition, registration, defect);
+                self.work.node.treat_offline(&opening.install, defect);
+                if self.work.node.is_gone(&opening.install, defect) {
+                    self.check_replicas_later();
+                }
                 Slot::Offline(Box::new(opening.install), defect)
             }
         };

@@ -127,6 +127,21 @@ impl LogDir {
             .ok_or_else(|| StorageError::damaged(&meta, "names no cluster.id"))
     }
 
+    /// Whether `path` no longer leads to the directory with this id. A damaged file does not prove that.
+    pub(crate) async fn is_absent<D: Disk>(
+        disk: &D,
+        path: &Path,
+        id: Uuid,
+    ) -> Result<bool, StorageError> {
+        let meta = path.join(META);
+        let found = files::read_whole(disk, &meta).await;
+        let found = found.map_err(StorageError::io(&meta))?;
+        Ok(found.is_none_or(|bytes| {
+            let found = value(&bytes, "directory.id").and_then(|it| it.parse::<Uuid>().ok());
+            found.is_some_and(|it| it != id)
+        }))
+    }
+
     /// Checks that a directory still exists and can be written. It writes nothing.
     ///
     /// # Errors

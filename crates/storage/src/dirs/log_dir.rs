@@ -82,6 +82,32 @@ pub(crate) async fn read_state<D: Disk>(
     Ok(bytes.and_then(|bytes| StateFile::decode(&bytes).ok()))
 }
 
+/// Whether the directory has a log of this topic. One that has lost `partition.metadata` counts if it has segments.
+/// Without them it may have been emptied, because an open log writes its other files again.
+pub(crate) async fn has_log_of<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    id: Uuid,
+) -> Result<bool, StorageError> {
+    match read_metadata(disk, dir).await? {
+        Some(found) => Ok(found == id || id_by_state(disk, dir).await? == Some(id)),
+        None => match disk.list(dir).await {
+            Ok(entries) if entries.iter().any(is_segment) => {
+                Ok(id_by_state(disk, dir).await? == Some(id))
+            }
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(StorageError::io(dir)(error))
+            }
+            _ => Ok(false),
+        },
+    }
+}
+
+fn is_segment(entry: &DiskEntry) -> bool {
+    let name = names::parse_segment_file(&entry.name);
+    name.is_some_and(|(_, suffix)| suffix == names::LOG)
+}
+
 /// Whether the directory belongs to another topic. `found` is the topic id in `partition.metadata`.
 /// `log-state` must have the same id, unless a crash has left neither it nor a segment. Otherwise one of
 /// the two files may be damaged, and renaming the directory would replace the log by an empty one.
@@ -91,10 +117,6 @@ pub(crate) async fn read_state<D: Disk>(
 /// The disk fails.
 pub async fn is_anothers<D: Disk>(disk: &D, dir: &Path, found: Uuid) -> Result<bool, StorageError> {
     let entries = disk.list(dir).await.map_err(StorageError::io(dir))?;
-    let is_segment = |entry: &DiskEntry| {
-        let name = names::parse_segment_file(&entry.name);
-        name.is_some_and(|(_, suffix)| suffix == names::LOG)
-    };
     let has_segments = entries.iter().any(is_segment);
     if !has_segments && types::mutant!("STO-stray-without-segments") {
         return Ok(true);

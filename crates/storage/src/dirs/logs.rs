@@ -22,8 +22,9 @@ use crate::dirs::dir::{mark_deleted, remove_all, remove_dir};
 use crate::dirs::directory::Directory;
 use crate::dirs::file_budget::FileBudget;
 use crate::dirs::kept::Kept;
+use crate::dirs::known::KnownLogs;
 use crate::dirs::leases::Leases;
-use crate::dirs::log_dir::{is_anothers, set_aside, stray_name};
+use crate::dirs::log_dir::{has_log_of, is_anothers, set_aside, stray_name};
 use crate::dirs::placement::{DataDir, Placement};
 use crate::error::StorageError;
 use crate::format::names;
@@ -42,6 +43,7 @@ const REMOVALS_MAX: usize = 2;
 pub struct Logs<D> {
     pub(crate) disk: D,
     placement: Arc<Placement>,
+    known: Arc<KnownLogs>,
     pub(crate) leases: Leases,
     opens: Arc<Semaphore>,
     removals: Arc<Semaphore>,
@@ -79,6 +81,7 @@ impl<D: Disk> Logs<D> {
             disk,
             journals: dirs.iter().map(journal).collect(),
             placement: Arc::new(Placement::new(dirs)),
+            known: Arc::default(),
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(knob!("logs opened at once": OPENS_MAX))),
             removals: Arc::new(Semaphore::new(
@@ -103,6 +106,11 @@ impl<D: Disk> Logs<D> {
     #[must_use]
     pub fn placement(&self) -> &Placement {
         &self.placement
+    }
+
+    #[must_use]
+    pub fn known(&self) -> &KnownLogs {
+        &self.known
     }
 
     pub(crate) fn journal_of(&self, dir: &Path) -> &Arc<Journal> {
@@ -197,10 +205,29 @@ impl<D: Disk> Logs<D> {
                 Err(StorageError::Identity { found, .. }) => {
                     self.set_aside_old_topic(&dir, found).await?
                 }
-                opened => return opened,
+                Err(error) => return Err(error),
+                Ok(opened) => {
+                    Box::pin(self.note_found(dir.identity())).await;
+                    return Ok(opened);
+                }
             }
         }
-        create(dir.clone(), config, now).await
+        Box::pin(self.create(dir.clone(), config, now)).await
+    }
+
+    async fn create(
+        &self,
+        dir: Arc<Directory<D>>,
+        config: LogConfig,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let parent = dir.path().parent().expect("a log is in a log directory");
+        self.check_mounted(parent).await?;
+        let log = Box::pin(Log::create_in(dir.clone(), config, now)).await?;
+        self.check_mounted(parent).await?;
+        self.note_found(dir.identity()).await;
+        let found = Recovered::of_new_log(&log);
+        Ok((log, found))
     }
 
     /// Replaces a log that cannot be opened with an empty one at offset 0, which the replica then
@@ -234,7 +261,7 @@ impl<D: Disk> Logs<D> {
                 from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
         }
-        create(dir.clone(), config, now).await
+        Box::pin(self.create(dir.clone(), config, now)).await
     }
 
     /// Runs [`Log::truncate`] within the memory limit for opening logs.
@@ -285,7 +312,7 @@ impl<D: Disk> Logs<D> {
     /// Opens a log, but does not create it.
     ///
     /// # Errors
-    /// [`StorageError::Missing`] unless the directory has the id of this topic, and those of [`Logs::open`].
+    /// [`StorageError::Missing`] unless the directory has a log of this topic, and those of [`Logs::open`].
     pub async fn open_existing(
         &self,
         identity: LogIdentity,
@@ -295,13 +322,20 @@ impl<D: Disk> Logs<D> {
         let leased = self.lease(identity.clone()).await?;
         let dir = leased.path().to_path_buf();
         let turn = leased.turn().await;
-        let topic_id = read_metadata(&self.disk, &dir).await;
+        let mut has_log = has_log_of(&self.disk, &dir, identity.topic_id).await;
+        if let (Ok(false), Some(parent)) = (&has_log, dir.parent()) {
+            has_log = self.check_mounted(parent).await.map(|()| false);
+        }
         drop(turn);
         drop(leased);
-        match topic_id {
-            Ok(found) if found != Some(identity.topic_id) => Err(StorageError::Missing { dir }),
-            Err(error) if error.is_starved() => Err(error),
-            _ => self.open(identity, config, now).await,
+        match has_log {
+            Ok(false) => {
+                self.known.note_missing(identity.topic_partition());
+                Err(StorageError::Missing { dir })
+            }
+            // Recovery can repair a damaged topic id.
+            Ok(true) | Err(StorageError::Damaged { .. }) => self.open(identity, config, now).await,
+            Err(error) => Err(error),
         }
     }
 
@@ -338,6 +372,7 @@ impl<D: Disk> Logs<D> {
         let dir = log.into_directory();
         let (identity, path) = (dir.identity(), dir.path());
         self.placement.remove(identity.topic_partition());
+        self.forget_known(identity).await;
         let permit = self.removals.acquire().await;
         let renamed =
             mark_deleted(&self.disk, path, &identity.dir_name(), identity.topic_id).await?;
@@ -360,6 +395,7 @@ impl<D: Disk> Logs<D> {
             false => Some(self.changes.take(name.clone()).await),
         };
         self.placement.remove(identity.topic_partition());
+        self.forget_known(identity).await;
         for dir in self.placement.dirs() {
             if !dir.is_online() {
                 continue;
@@ -410,14 +446,4 @@ impl<D: Disk> Logs<D> {
         }
         Ok(())
     }
-}
-
-async fn create<D: Disk>(
-    dir: Arc<Directory<D>>,
-    config: LogConfig,
-    now: Wall,
-) -> Result<(Log<D>, Recovered), StorageError> {
-    let log = Box::pin(Log::create_in(dir, config, now)).await?;
-    let found = Recovered::of_new_log(&log);
-    Ok((log, found))
 }

@@ -6,6 +6,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`logs`], `leases` | open, create and delete the logs of a node, one operation at a time for each name |
+//! | [`known`] | which logs the node has had, so that a missing one does not start empty |
 //! | `file_budget` | limits the open files of all logs |
 //! | [`placement`], [`relocation`] | which log directory has a log, and moves between them |
 //! | [`dir`], [`log_dir`] | a log directory: its owner, and the logs in it |
@@ -17,6 +18,8 @@
 pub(crate) mod file_budget;
 pub(crate) mod leases;
 pub mod logs;
+
+pub mod known;
 
 pub mod placement;
 pub mod relocation;

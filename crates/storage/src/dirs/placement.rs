@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use types::{TopicPartition, Uuid};
 
 use crate::config::LogIdentity;
+use crate::dirs::dir::LogDir;
 use crate::dirs::log_dir::is_anothers;
 use crate::dirs::logs::Logs;
 use crate::dirs::pulse::Pulse;
@@ -36,6 +37,7 @@ pub struct DataDir {
     pub space: Arc<Space>,
     hangs: AtomicBool,
     has_failed: AtomicBool,
+    is_absent: AtomicBool,
 }
 
 impl DataDir {
@@ -50,6 +52,7 @@ impl DataDir {
             space: Arc::default(),
             hangs: AtomicBool::new(false),
             has_failed: AtomicBool::new(id.is_none()),
+            is_absent: AtomicBool::new(false),
         }
     }
 
@@ -61,6 +64,18 @@ impl DataDir {
     /// No log in this directory is opened until the node restarts.
     pub fn set_offline(&self) {
         self.has_failed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether it is offline because its path leads to nothing, or to another directory. Unlike after an error of the
+    /// disk, the node then copies its replicas into the other directories.
+    #[must_use]
+    pub fn is_absent(&self) -> bool {
+        self.is_absent.load(Ordering::Relaxed)
+    }
+
+    pub fn set_absent(&self) {
+        self.is_absent.store(true, Ordering::Relaxed);
+        self.set_offline();
     }
 
     /// Whether it has too little room for the records of clients.
@@ -212,7 +227,17 @@ impl Placement {
         self.homes().remove(partition);
     }
 
-    /// Refuses a log that may be in an offline directory. New copies of its logs could fill the
+    /// Lets [`Logs::place`] choose another directory for a closed log, if its own is absent.
+    pub fn leave_absent_dir(&self, partition: TopicPartition) {
+        if self
+            .dir_of(partition)
+            .is_some_and(|it| it > 0 && self.dirs[it].is_absent())
+        {
+            self.remove(partition);
+        }
+    }
+
+    /// Refuses a log that may be in a directory that has failed. New copies of its logs could fill the
     /// other disks, and when it returns, nothing would tell which copy counts.
     fn check_not_lost(&self, assignment: Assignment) -> Result<(), StorageError> {
         let is_lost = match assignment {
@@ -223,7 +248,7 @@ impl Placement {
             Assignment::Directory(_) => false,
             Assignment::Lost => true,
         };
-        match self.dirs.iter().find(|dir| !dir.is_online()) {
+        match (self.dirs.iter()).find(|dir| !dir.is_online() && !dir.is_absent()) {
             Some(offline) if is_lost => Err(offline.offline_error()),
             _ => Ok(()),
         }
@@ -306,6 +331,24 @@ impl<D: Disk> Logs<D> {
                 "a log has a second copy, which is not used and can be deleted");
         }
         placement.set(partition, home, false);
+        Ok(())
+    }
+
+    /// Checks that the path of a log directory still leads to it, and marks it as absent otherwise. What creates
+    /// directories there calls this before and after, because it would also succeed below a mount point.
+    ///
+    /// # Errors
+    /// The directory is absent, or its disk fails.
+    pub async fn check_mounted(&self, path: &Path) -> Result<(), StorageError> {
+        let mut dirs = self.placement().dirs().iter();
+        // Only the logs of a node need to have a formatted directory.
+        if let Some(dir) = dirs.find(|it| it.path == path)
+            && let Some(id) = dir.id.filter(|_| self.known().is_kept())
+            && LogDir::is_absent(&self.disk, path, id).await?
+        {
+            dir.set_absent();
+            return Err(dir.offline_error());
+        }
         Ok(())
     }
 

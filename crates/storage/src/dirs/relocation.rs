@@ -64,6 +64,7 @@ impl<D: Disk> Logs<D> {
         let (placement, name) = (self.placement(), identity.dir_name());
         let source = placement.path_for(identity.topic_partition())?.join(&name);
         check_target(&placement.dirs()[to])?;
+        self.check_mounted(&placement.dirs()[to].path).await?;
         let unfinished = names::renamed(&name, identity.topic_id, names::MOVE_SUFFIX);
         let copy = placement.dirs()[to].path.join(unfinished);
         self.disk
@@ -155,6 +156,7 @@ impl<D: Disk> Relocation<D> {
         disk.sync_dir(parent)
             .await
             .map_err(StorageError::io(parent))?;
+        self.logs.check_mounted(parent).await?;
         placement.set(self.identity.topic_partition(), self.to, true);
         Ok(())
     }

@@ -9,19 +9,22 @@ pub(crate) mod committed;
 pub(crate) mod hangs;
 mod journal_disk;
 pub(crate) mod moves;
+pub(crate) mod open;
 mod probes;
+mod roster;
+pub(crate) mod vanished;
 
+use std::path::Path;
 use std::sync::Arc;
 
-use env::{Disk, Entropy, Env};
+use env::Env;
 use flow::wait::pause;
-use metadata::names::METADATA_TOPIC;
 use shard::{ShardMessage, Shards};
 use storage::dir::LogDir;
 use storage::{Logs, StorageError};
-use types::TopicPartition;
+use types::{ClusterId, TopicPartition};
 
-use crate::cluster::{ClusterView, fresh_id};
+use crate::cluster::ClusterView;
 use crate::config::BrokerConfig;
 
 pub(crate) use storage::placement::DataDir;
@@ -38,72 +41,52 @@ pub(crate) struct LogDirs<E: Env> {
     pub moves: moves::Moves,
 }
 
-/// Opens the directories after `first`, and formats the empty ones. One whose disk fails is offline.
+/// Opens the directories after `first`, and formats the new ones. One whose disk fails or is absent is offline.
 ///
 /// # Errors
-/// A directory belongs to another node, or has the metadata log.
+/// A directory that is new to this node belongs to another.
 pub(crate) async fn open<E: Env>(
     env: &E,
     config: &BrokerConfig,
     first: &LogDir,
 ) -> Result<Logs<E::Disk>, StorageError> {
-    let (disk, cluster_id) = (env.disk(), Some(first.cluster_id()));
-    let mut random = env.entropy().stream("log-dirs", 0);
-    let mut dirs = vec![DataDir::new(
-        first.path().into(),
-        Some(first.directory_id()),
-    )];
-    for path in &config.more_log_dirs {
-        if disk
-            .list(&path.join(format!("{METADATA_TOPIC}-0")))
-            .await
-            .is_ok()
-        {
-            let reason = "has the metadata log, so it must be the first of log.dirs".to_owned();
-            return Err(StorageError::ForeignDisk {
-                dir: path.clone(),
-                reason,
-            });
-        }
-        let fresh_ids = [fresh_id(&mut random); 2];
-        let id = match LogDir::open(disk, path.clone(), config.node_id, cluster_id, fresh_ids).await
-        {
-            Ok(dir) => {
-                if dir.is_new() && !first.is_new() {
-                    tracing::warn!(target: LOGGER, event = "log_dir_formatted", dir = %path.display(),
-                        "a log directory was empty or missing, and is used as a new disk: if a disk with logs belongs here, stop the node and mount it");
-                }
-                Some(dir.directory_id())
-            }
-            Err(error @ StorageError::ForeignDisk { .. }) => return Err(error),
-            Err(error) => {
-                report_failure(&error);
-                None
-            }
-        };
-        dirs.push(DataDir::new(path.clone(), id));
-    }
+    let mut dirs = open::all_dirs(env, config, first).await?;
     journal_disk::attach(env, config, first, &mut dirs).await;
-    Ok(Logs::in_dirs(
-        disk.clone(),
-        dirs,
-        config.limits.open_files.logs,
-    ))
+    let logs = Logs::in_dirs(env.disk().clone(), dirs, config.limits.open_files.logs);
+    logs.load_known().await;
+    Ok(logs)
 }
 
 /// Checks a directory until it fails, and then takes its replicas offline.
 pub(crate) async fn watch<E: Env>(log_dirs: Arc<LogDirs<E>>, index: usize) {
     let placement = log_dirs.shards.logs.placement();
     let dir = &placement.dirs()[index];
+    let was_online = dir.is_online();
+    let mount = vanished::MountCheck::new(&log_dirs, dir).await;
     while dir.is_online() {
         pause(&log_dirs.env, PROBE_INTERVAL_MS).await;
-        if let Err(error) = LogDir::probe(log_dirs.env.disk(), &dir.path).await
+        let probed = LogDir::probe(log_dirs.env.disk(), &dir.path).await;
+        let is_mounted = mount.run().await;
+        if let Err(error) = probed.and(is_mounted)
+            && !dir.is_absent()
             && !error.is_full()
             && !error.is_starved()
         {
             report_failure(&error);
             dir.set_offline();
         }
+    }
+    if was_online && dir.is_absent() {
+        let (config, cluster_id) = (
+            &log_dirs.cluster.config,
+            log_dirs.cluster.image().cluster_id(),
+        );
+        report_absence(
+            config,
+            cluster_id,
+            &dir.path,
+            "was removed, unmounted or replaced",
+        );
     }
     for (partition, dir) in placement.logs() {
         if dir == index {
@@ -116,6 +99,21 @@ fn report_failure(error: &StorageError) {
     tracing::error!(target: LOGGER, event = "log_dir_failed",
         %error, "a log directory has failed, and its replicas are offline: repair or \
         replace the disk, then restart the node");
+}
+
+fn report_absence(config: &BrokerConfig, cluster_id: ClusterId, path: &Path, reason: &str) {
+    tracing::error!(target: LOGGER, event = "log_dir_absent", dir = %path.display(),
+        "a log directory of this node {reason}, so nothing is written there, and its replicas are copied from other \
+         nodes, if they have them: mount its disk, and restart the node; if the disk is lost, mount an empty one, run \
+         `{}` as the node's user, restart the node, and give up the partitions that stay offline with \
+         `ottla cluster partitions elect --unclean`",
+        format_command(config, path, cluster_id));
+}
+
+/// The command that makes an empty directory one of this node.
+fn format_command(config: &BrokerConfig, path: &Path, cluster_id: ClusterId) -> String {
+    let (path, node_id) = (path.display(), config.node_id);
+    format!("ottla format --data {path} --cluster-id={cluster_id} --node-id={node_id}")
 }
 
 async fn reopen<E: Env>(log_dirs: &LogDirs<E>, partition: TopicPartition) {

@@ -73,6 +73,23 @@ impl Journal {
         self.lock().has_ends_in_doubt
     }
 
+    /// Keeps the entries of these logs, although their directories are absent. The names are the short ones of
+    /// [`crate::known`].
+    pub(crate) fn await_logs(&self, names: BTreeSet<String>) {
+        self.lock().awaited_logs = names;
+    }
+
+    /// The log with this directory is back, or given up.
+    pub(crate) fn release_log(&self, name: &str) {
+        if self.awaits(name) {
+            self.drop_old_entries(name);
+        }
+    }
+
+    fn awaits(&self, name: &str) -> bool {
+        crate::known::short_name_of(name).is_some_and(|it| self.lock().awaited_logs.contains(&it))
+    }
+
     pub(super) fn drop_old_entries(&self, name: &str) {
         let mut state = self.lock();
         if state.old_entries.remove(name).is_some() | state.held.remove(name) {
@@ -156,7 +173,7 @@ impl Journal {
         }
         by_log.retain(|name, entries| {
             entries.sort_by_key(|(entry, _)| entry.claim);
-            names.contains(&**name)
+            names.contains(&**name) || self.awaits(name)
         });
         let mut state = self.lock();
         (state.old_files, state.old_entries) = (files, by_log);

@@ -137,6 +137,8 @@ struct State {
     /// That of its [`own_disk::Link`].
     generation: u64,
     bypass: Option<Bypass>,
+    /// Known logs whose directories were absent at the start.
+    awaited_logs: BTreeSet<String>,
     is_disk_full: bool,
 }
 
