@@ -31,7 +31,7 @@ def compose(site, name):
         nodes = [running.enter_context(service.start(image_config["Cmd"])) for service in services]
         for service, node in zip(services, nodes):
             assert [service.spec["image"]] == image["RepoTags"], f"{service.name} names another image"
-            assert [it["target"] for it in service.spec["volumes"]] == [image_config["WorkingDir"]], "no volume for the data"
+            assert service.spec["volumes"][0]["target"] == image_config["WorkingDir"], "no volume for the data"
             node.until(f"{service.name} is healthy", service.is_healthy)
         site.env["OTTLA_BOOTSTRAP"] = site.ports("localhost:9092")
         read_back(site, {})
@@ -61,7 +61,7 @@ class Service:
         return self.site.ports(re.sub(r"([\w.-]+):19092", inside, text))
 
     def start(self, args):
-        [volume] = self.spec["volumes"]
+        volume = self.spec["volumes"][0]
         (self.site.folder / volume["source"]).mkdir()
         return Node(self.site, self.name, [binary(), *args], self.env, volume["source"])
 

@@ -50,8 +50,9 @@ def package(site):
     site.run(f"stat -c %a {file}", "640")
     settings = site.read(file).replace("=/", "=root/")
     site.write(file, settings)
-    serve(site, command.split(), {}, meanwhile=lambda: service(site))
-    site.run(f"ls root/var/lib/{unit['StateDirectory']}/data/meta.properties")
+    marks, (data, place) = unit["Environment"].replace("=/", "=root/"), unit["StateDirectory"].split()
+    serve(site, command.split(), dict([marks.split("=")]), meanwhile=lambda: service(site))
+    site.run(f"ls root/var/lib/{data}/data/meta.properties root/var/lib/{place}/*")
     site.write(file, settings.replace("localhost", "0.0.0.0"))
     site.run(command, STRICT, int(unit["RestartPreventExitStatus"]))
 
@@ -67,7 +68,7 @@ def image(site):
     manifest = json.loads(site.read(blob(json.loads(site.read("index.json"))["manifests"][0])))
     config = json.loads(site.read(blob(manifest["config"])))["config"]
     [layer] = map(blob, manifest["layers"])
-    for folder in config["WorkingDir"], "/var/lib/kafka/data", "/bitnami/kafka/data":
+    for folder in config["WorkingDir"], "/var/lib/ottla-marks", "/var/lib/kafka/data", "/bitnami/kafka/data":
         site.run(f"tar -tvf {layer} .{folder}", config["User"].replace(":", "/"))
     site.run(f"tar -tvf {layer} ./tmp", "drwxrwxrwt")
     site.run(f"tar -tvf {layer} ./opt/kafka/bin", "-> /usr/bin")

@@ -32,6 +32,7 @@ fn rows() -> Vec<Row> {
 const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.console.hosts",
     "ottla.console.mode",
+    "ottla.data.marks.dir",
     "ottla.drained",
     "ottla.auto.create.max.partitions.per.broker",
     "ottla.durability",

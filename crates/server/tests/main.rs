@@ -8,6 +8,7 @@
 
 mod common;
 
+mod absent;
 mod backup;
 mod bench;
 mod client_state;

@@ -3,6 +3,7 @@
 pub mod args;
 pub mod configure;
 mod flight;
+mod mark;
 mod nodes;
 mod peers_mark;
 mod ports;
@@ -83,6 +84,8 @@ pub fn run(
         traces,
     } = configure::check(&settings, args.lenient, args.with_parent)?;
     let mut reloader = Reloader::new(args, &given, &config);
+    let mark = mark::Mark::of(&settings, &config);
+    mark.as_ref().map(mark::Mark::check).transpose()?;
     if config.log_dir.join("node-1/meta.properties").exists() {
         let text = format!("{} has the data of several nodes", config.log_dir.display());
         return Err(Failure::new(Exit::Precondition, text)
@@ -156,6 +159,7 @@ pub fn run(
         };
         let mut watched = None;
         let follow = |monitor: Arc<dyn Monitor>| {
+            mark.iter().for_each(mark::Mark::store);
             let monitor = watched.insert(monitor);
             flight.follow(monitor.flight_recorder());
             if let Some(exporter) = &exporter {

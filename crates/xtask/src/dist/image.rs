@@ -12,7 +12,7 @@ use super::{STAGED, Stage, VERSION};
 /// The chart has this id, too.
 const USER: u32 = 65532;
 /// Compose files for Confluent's and Bitnami's images mount their volumes on the last two. A new volume gets their owner.
-const DATA: &str = "./var/lib/ottla ./var/lib/kafka ./bitnami";
+const DATA: &str = "./var/lib/ottla ./var/lib/ottla-marks ./var/lib/kafka ./bitnami";
 /// Health checks call Kafka's scripts in `PATH`, or in these folders of Apache's and Bitnami's images.
 const KAFKA_HOMES: [&str; 2] = ["opt/kafka", "opt/bitnami/kafka"];
 
@@ -62,7 +62,7 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
 }
 
 fn layer(stage: &Stage) -> Result<Blob> {
-    stage.run("mkdir -p image/var/lib volume/tmp")?;
+    stage.run("mkdir -p image/var/lib volume/tmp volume/var/lib/ottla-marks")?;
     stage
         .run("mkdir -p volume/var/lib/ottla volume/var/lib/kafka/data volume/bitnami/kafka/data")?;
     let files = "usr/bin usr/share/doc/ottla -maxdepth 1 -type f ! -name README.md";

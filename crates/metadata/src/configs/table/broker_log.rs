@@ -13,6 +13,8 @@ keys! {
         "The size of the journal in each log directory, with which one fsync makes the small writes of many partitions durable. A busy journal also uses up to a quarter of this in memory. 0 switches it off." Implemented;
     "ottla.disk.journal.max.bytes" Long "1073741824" [Between(0, 17179869184)] Medium ReadOnly
         "While hundreds of partitions get records, a journal grows in steps of ottla.disk.journal.bytes up to this size, because the disk then needs fewer operations. A start after a crash reads the journal, and can need its size in memory. So by default, all journals together get at most a quarter of the memory." Implemented;
+    "ottla.data.marks.dir" String null [Any] Low ReadOnly
+        "A directory outside the data volume, in which the node notes that it has run. If the data directory is then missing or empty, the node does not start until you mount it or run `ottla format`. The Debian package and the image set this." Implemented;
     "ottla.disk.journal.dir" String null [Any] Medium ReadOnly
         "A directory on a disk of its own, for the journals of all log directories. The data disks then write each byte about once. By default, each journal lies in its log directory. Change it only after a clean stop." Implemented;
     "ottla.disk.journal.copies" Int "1" [Between(1, 2)] Low ReadOnly

@@ -7,7 +7,8 @@ services:
   ottla:
     image: localhost/ottla:0.1.0
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:8081:8081"]
-    volumes: ["data:/var/lib/ottla"]
+    # With the second volume, the node notices if the first is missing. `docker compose down --volumes` removes both.
+    volumes: ["data:/var/lib/ottla", "marks:/var/lib/ottla-marks"]
     environment:
       KAFKA_LISTENERS: HOST://0.0.0.0:9092,SERVICES://0.0.0.0:19092
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,SERVICES://ottla:19092
@@ -50,3 +51,4 @@ services:
 volumes:
   connect:
   data:
+  marks:
