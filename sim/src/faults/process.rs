@@ -49,6 +49,7 @@ pub(crate) struct State {
     pub own_identity: Option<String>,
     pub spare: Option<NodeId>,
     pub has_cluster_id: bool,
+    pub absence: Option<super::kinds::absent_directory::Absence>,
 }
 
 /// The disk in a node's machine.

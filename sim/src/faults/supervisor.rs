@@ -229,6 +229,7 @@ impl Site {
             ..Plan::default()
         };
         disks::give_back(world, self, self.fragile());
+        super::kinds::absent_directory::give_back(world, self, self.fragile());
         world.heal();
         self.history.lock().heal_bucket();
     }

@@ -70,13 +70,20 @@ impl Inner {
         self.nodes.get(&id).map(|it| &it.disk)
     }
 
-    /// Whether an I/O error or damage has hit the files on which the node's log depends.
+    pub(super) fn has_failed_disk(&self, id: BrokerId) -> bool {
+        self.disk(id).is_some_and(Disk::has_failed)
+    }
+
+    /// Whether an I/O error, damage or an absence has hit the files on which the node's log depends.
     pub(super) fn was_hit(&self, id: BrokerId, at: TopicPartition) -> bool {
         let topic = || match self.topics.get(&at.topic_id) {
             Some(topic) => Some(topic.name.as_str()),
             None if at == METADATA => Some(METADATA_TOPIC),
             None => self.catalog.name(at.topic_id),
         };
+        if self.absences.has_had(id, at) {
+            return true;
+        }
         self.disk(id).is_some_and(|disk| {
             disk.has_hit(|path| {
                 self.redundancy.has_log_dirs

@@ -1,5 +1,6 @@
 //! The state of all checks. Clients and nodes report events here, and each is checked at once.
 
+mod absences;
 mod coordinators;
 mod damaged_leaders;
 mod disks;
@@ -50,6 +51,7 @@ pub struct TopicFacts {
 /// The state of all checks.
 #[derive(Debug, Default)]
 pub struct Inner {
+    absences: absences::Absences,
     /// The counts and the first violation.
     pub judge: Judge,
     /// All written records.

@@ -93,6 +93,16 @@ impl Inner {
         self.has_good_disk(id) || at().is_some_and(|at| self.has_good_files(id, at))
     }
 
+    /// The node's copy of one log is gone for good.
+    pub(super) fn forget_log(&mut self, id: BrokerId, at: TopicPartition) {
+        let node = self.nodes.entry(id).or_default();
+        node.logs.forget(&at);
+        node.wiped_logs.insert(at);
+        if let Some(register) = self.registers.get_mut(&at) {
+            register.wiped(id);
+        }
+    }
+
     fn was_wiped(&self, id: BrokerId) -> bool {
         self.nodes.get(&id).is_some_and(|it| it.was_wiped)
     }
@@ -181,7 +191,7 @@ impl Inner {
     }
 
     /// Whether the operator or the topic's settings allow an unclean election.
-    fn may_be_unclean(&self, at: TopicPartition) -> bool {
+    pub(super) fn may_be_unclean(&self, at: TopicPartition) -> bool {
         let topic = self.catalog.image.topic_by_id(at.topic_id);
         self.unclean.contains(&at)
             || topic.is_some_and(|it| it.config.unclean_leader_election_enable)
@@ -189,7 +199,8 @@ impl Inner {
 
     /// Whether the last replica that could lead was destroyed, after a fault had disqualified another.
     fn has_double_fault(&self, at: TopicPartition) -> bool {
-        self.nodes.values().any(|it| it.was_wiped) && self.depends_on_fragile(at)
+        (self.nodes.values().any(|it| it.was_wiped) || self.absences.has_hit(at))
+            && self.depends_on_fragile(at)
     }
 
     /// Whether only the fragile node can lead, because faults have disqualified other replicas.
@@ -478,6 +489,8 @@ impl Inner {
     ) -> bool {
         match fault {
             Fault::LoseDurableState => {
+                // The step of a replica can come before the event of its log.
+                id.into_iter().for_each(|id| self.replace_absent(id, at));
                 let is_damaged = id == self.fragile && self.damage_of(at).any;
                 let io_may_fail = id.is_some_and(|id| self.io_may_fail(id, at));
                 let node = id.and_then(|id| self.nodes.get_mut(&id));
@@ -757,6 +770,7 @@ impl History {
         };
         let (inner, id) = (&mut *self.lock(), node_id(event.node.index()));
         inner.old_disks.now_ns = event.now_ns;
+        inner.follow_absences(id, at, &event.seen);
         let harmed = inner.damage_on(id, at, &event.seen);
         // Only a snapshot knows the producers of deleted batches. Its loss excuses their retries, and nothing else.
         if let Seen::Faulty { from, to, .. } = event.seen

@@ -305,6 +305,13 @@ pub(super) const VARIATIONS: &[Feature] = &[
         add: chains::add_absences,
     },
     Feature {
+        name: "absent-dir",
+        about: "a node restarts without a directory, and gets it back later",
+        percent: [10, 20],
+        suits: |it| !has_full_disk(it) && (is_alone(it) || it.cluster.survives_a_disk()),
+        add: storage::add_absent_directories,
+    },
+    Feature {
         name: "late-messages",
         about: "many messages of a few APIs between the nodes are late",
         percent: [0, 30],

@@ -26,7 +26,7 @@ const APART: &[(&[&str], &[&str])] = &[
     (&["full-disk"], &[
         QUEUE, SECURE, "busy-logs", "calm", "wide", "flood", "crowd", "twins", "dense", "purger", "compaction",
         "tiny-segments", "retention", "idle-producers", "clerk", "busy-admin", "busy-operator", "one-damage", "points",
-        "tiered", "settings", "reloads", "busy-journal",
+        "tiered", "settings", "reloads", "busy-journal", "absent-dir",
     ]),
     (&["expiry", "idle-producers"], COORDINATORS),
     (&["expiry"], &["clerk", "reloads"]),

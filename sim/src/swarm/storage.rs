@@ -8,8 +8,8 @@ use super::features::is_alone;
 use super::{load, text};
 use crate::faults::ambush::{Cue, FileKind};
 use crate::faults::kinds::{
-    AfterSync, DamagedFile, DiskFullForGood, FailSync, Kill, LostSectors, NoSpace, NoSpaceIn,
-    PowerLoss, StallDisk,
+    AbsentDirectory, AfterSync, DamagedFile, DiskFullForGood, FailSync, Kill, LostSectors, NoSpace,
+    NoSpaceIn, PowerLoss, StallDisk,
 };
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Admin, Operation, Operator, Scenario};
@@ -223,4 +223,20 @@ fn operate(rng: &mut ChaCha8Rng, scenario: &mut Scenario, operation: Operation) 
         operations,
         pause_ms_max: rng.between(300, 800),
     });
+}
+
+/// The fragile node is without the directory of a log, or without its second disk, once or twice.
+pub(super) fn add_absent_directories(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    for _ in 0..1 + rng.below(2) {
+        let is_disk = scenario.cluster.second_log_dir && rng.coin();
+        let fault = AbsentDirectory {
+            ms: rng.magnitude(100, 4_000),
+            log: (!is_disk).then(|| rng.index(64)),
+        };
+        scenario.faults.push(Planned {
+            at_ms: rng.below(scenario.storm_ms.max(1)),
+            on: Target::Fragile,
+            fault: fault.into(),
+        });
+    }
 }

@@ -1,5 +1,6 @@
 //! The list of all kinds of faults. Each has a file, and implements [`Kind`].
 
+pub(super) mod absent_directory;
 mod bit_rot;
 mod bucket_outage;
 mod clean_restart;
@@ -57,6 +58,7 @@ use std::fmt::{self, Debug, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::absent_directory::AbsentDirectory;
 pub use self::bit_rot::BitRot;
 pub use self::bucket_outage::BucketOutage;
 pub use self::clean_restart::CleanRestart;
@@ -159,6 +161,7 @@ faults! {
     RollingRestart(RollingRestart),
     LoseJournal(LoseJournal),
     LoseLog(LoseLog),
+    AbsentDirectory(AbsentDirectory),
     ReplaceDisk(ReplaceDisk),
     OldDisk(OldDisk),
     LoseNode,

@@ -46,6 +46,10 @@ impl Kind for OldDisk {
         }
         let fault = *self;
         strike.each_node(|world, site, server| {
+            // An absent directory is not part of the disk, and the world keeps it there.
+            if server.state().absence.is_some() {
+                return;
+            }
             site.crash(world, server, false, 1);
             let identity = world.visible_bytes(server.machine, Path::new(META));
             let (disk, logs) = (
@@ -57,6 +61,7 @@ impl Kind for OldDisk {
                 // With another directory id or other voters, the snapshot would be the disk of a stranger.
                 if world.visible_bytes(server.machine, Path::new(META)) == identity
                     && site.history.voter_changes() == voters
+                    && server.state().absence.is_none()
                 {
                     fault.stop_nodes(world, site, &server);
                     disk(world);
