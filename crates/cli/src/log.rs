@@ -603,11 +603,13 @@ async fn repair_all(
         "Each log will be opened as at a start (`recover`), also a sound one. Damaged records will be given up for good.\n",
     );
     let mut rows = Vec::new();
+    let mut losses = Vec::new();
     act_as_owner(data_dirs(&dirs))?;
     for data_dir in data_dirs(&dirs) {
         lock(env, data_dir).await?;
         for loss in journal::find_losses(env.disk(), data_dir).await? {
             plan.push_str(&format!("  {loss}\n    -> accept the loss\n"));
+            losses.push(loss);
         }
     }
     for dir in &dirs {
@@ -646,6 +648,9 @@ async fn repair_all(
     }
     for data_dir in data_dirs(&dirs) {
         journal::accept_losses(env.disk(), data_dir, &dirs).await?;
+    }
+    for loss in losses {
+        tell!("accepted: {loss}");
     }
     for (dir, row) in dirs.iter().zip(&mut rows) {
         let repaired = repair(env.disk(), dir, config(), now, options(false)).await;

@@ -88,7 +88,7 @@ pub async fn find_losses<D: Disk>(disk: &D, log_dir: &Path) -> Result<Vec<String
         };
         let logs = some(&state.held);
         lines.push(format!(
-            "these logs may lack their newest records, and stay closed{because}: {logs}"
+            "these logs may lack their newest records{because}: {logs}"
         ));
     }
     Ok(lines)
