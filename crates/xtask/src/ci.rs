@@ -55,8 +55,14 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
         "OBJ-trusts-acknowledgements",
         "sim/seeds/objects-hollow-store.toml",
     ),
-    ("REP-committed-tail-is-deleted", "sim/seeds/old-disk-leads-alone.toml"),
-    ("REP-old-disk-is-trusted", "sim/seeds/old-disk-with-the-others.toml"),
+    (
+        "REP-committed-tail-is-deleted",
+        "sim/seeds/old-disk-leads-alone.toml",
+    ),
+    (
+        "REP-old-disk-is-trusted",
+        "sim/seeds/old-disk-with-the-others.toml",
+    ),
     ("REP-cut-off", "sim/seeds/cut-off-metadata.toml"),
     ("REP-cut-off/e", "sim/seeds/cut-off-metadata.toml"),
     ("REP-cut-off/f", "sim/seeds/cut-off-follower.toml"),

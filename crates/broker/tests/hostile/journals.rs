@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use broker::Limits;
-use env::{Disk, Env};
+use env::Env;
 use protocol::Str;
 use storage::names::{
     ENDS_IN_DOUBT, JOURNAL_LOSS_PREFIX, JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX, MAY_LACK_RECORDS,
@@ -153,12 +153,7 @@ fn a_cluster_loses_nothing_if_all_nodes_start_without_the_disks_of_their_journal
         cluster.lose_power();
         for node in 1..=3 {
             let machine = cluster.nodes[node];
-            let disk = cluster.world.env(machine).disk().clone();
-            let renaming = disk.rename(from.as_ref(), to.as_ref());
-            cluster.world.block_on(machine, renaming).unwrap().unwrap();
-            let syncing = disk.sync_dir("/".as_ref());
-            cluster.world.block_on(machine, syncing).unwrap().unwrap();
-            cluster.world.kill(machine);
+            assert!((cluster.world).move_directory(machine, from.as_ref(), to.as_ref()));
         }
         cluster.start(1..=3);
         assert_eq!(
@@ -177,7 +172,6 @@ fn an_only_replica_waits_until_an_operator_accepts_the_loss_of_its_journal() {
     assert!(cluster.append(&topic).is_err());
 
     let (machine, mark) = (cluster.nodes[2], cluster.file(2, MAY_LACK_RECORDS).unwrap());
-    cluster.world.kill(machine);
     let disk = cluster.world.env(machine).disk().clone();
     let accepting = async move {
         let log = mark.parent().unwrap();
