@@ -1,5 +1,7 @@
 //! What an idle node finds out about its disks, and what the advice for that achieves.
 
+use std::path::Path;
+
 use metadata::findings::{DiskReport, Trouble};
 use types::ErrorCode;
 
@@ -40,7 +42,8 @@ fn a_dead_or_read_only_disk_is_named_and_a_restart_after_its_repair_helps() {
         ("/data", false, Trouble::Failed),
         ("/data", true, Trouble::ReadOnly),
         ("/more", false, Trouble::Failed),
-        ("/more", true, Trouble::ReadOnly),
+        // Its first error takes an additional directory offline.
+        ("/more", true, Trouble::Failed),
     ] {
         let nodes = &mut with_two_dirs();
         let files = nodes.descriptors[&1].clone();
@@ -98,7 +101,9 @@ fn logs_that_are_not_open_yet_are_counted() {
     let are_open =
         |nodes: &mut Nodes| nodes.look(1, |it| async move { *it.are_logs_open().borrow() });
     nodes.kill(1);
-    *files.hung_dir.lock().unwrap() = Some("/more/orders-1".into());
+    let mut paths = nodes.world.files(nodes.machines[&1]).into_keys();
+    let path = paths.find(|it| it.starts_with("/more/orders-")).unwrap();
+    *files.hung_dir.lock().unwrap() = Path::new(&path).parent().map(Path::to_owned);
     nodes.start(1);
     nodes.ready(1).unwrap();
     nodes.pause(2_000);

@@ -35,7 +35,13 @@ impl<E: Env> Shard<E> {
     pub(crate) fn sample(&self) -> Vec<(TopicPartition, ReplicaSample)> {
         // A list that grows would touch several times as much new memory.
         let mut samples = Vec::with_capacity(self.slots.len());
-        samples.extend((self.slots.iter()).filter_map(|(id, slot)| Some((*id, sample(slot)?))));
+        let placement = self.work.node.logs.placement();
+        let of_slot = |(id, slot): (&TopicPartition, &Slot<E>)| match slot {
+            // It only waits for room, and is not damaged.
+            Slot::Opening(_) if placement.is_full(*id) => Some((*id, ReplicaSample::Opening)),
+            _ => Some((*id, sample(slot)?)),
+        };
+        samples.extend(self.slots.iter().filter_map(of_slot));
         samples
     }
 }

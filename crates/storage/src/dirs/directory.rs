@@ -15,7 +15,7 @@ use crate::config::LogIdentity;
 use crate::dirs::file_budget::FileBudget;
 use crate::dirs::leases::Lease;
 use crate::dirs::logs::Logs;
-use crate::dirs::space::Grant;
+use crate::dirs::space::{Grant, Pressure};
 use crate::error::StorageError;
 use crate::format::names;
 use crate::format::{bad_sectors, files};
@@ -131,6 +131,13 @@ impl<D: Disk> Directory<D> {
     /// Whether the log may create a file that stays, and that it can do without.
     pub(crate) fn has_room_for_files(&self) -> bool {
         self.grant.pressure().allows_new_files()
+    }
+
+    /// Whether to leave out `log-start`, because it would take an inode of the reserve for good. `log-state` has the
+    /// start, too, and the next start of the log after the shortage gets its copy.
+    pub(crate) async fn omits_start_copy(&self) -> bool {
+        self.grant.pressure() == Pressure::NoInodes
+            && matches!(self.read(names::START).await, Ok(None))
     }
 
     /// Refuses a new log, and one whose creation was interrupted, while the rest of the disk is kept for deletions.

@@ -188,7 +188,7 @@ impl<D: Disk> Log<D> {
         let copy = self.read_start().await;
         let wanted = (self.start.offset(), self.compacted.gaps_to());
         let is_fine = matches!(copy, Ok(copy) if copy.unwrap_or_default() == wanted);
-        if is_fine {
+        if is_fine || (wanted.1 == NextOffset(0) && self.dir.omits_start_copy().await) {
             return Ok(());
         }
         let copy = encode(wanted.0, wanted.1);

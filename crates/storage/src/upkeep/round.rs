@@ -104,8 +104,10 @@ impl Round {
             sync_dir(dir).await?;
         }
         if let Some((start, copy)) = &self.start {
-            replace(dir, names::START, copy).await?;
-            sync_dir(dir).await?;
+            if !dir.omits_start_copy().await {
+                replace(dir, names::START, copy).await?;
+                sync_dir(dir).await?;
+            }
             completed.start = Some(*start);
         }
         for swap in &self.swaps {
