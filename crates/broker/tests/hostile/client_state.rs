@@ -459,7 +459,7 @@ fn older_data_that_do_not_fit_load_in_part_until_they_are_trimmed() {
     let groups = site.client(move |env| async move {
         let wire = &mut Wire::connect(&env).await;
         set(wire, "ottla.client.state.trim.before", before.to_string()).await;
-        wire.pause(5_000).await;
+        wire.pause(2_000).await;
         wire.call(&ListGroupsRequest::default(), 4).await
     });
     assert_eq!(groups.error_code, 0);

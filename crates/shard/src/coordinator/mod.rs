@@ -329,7 +329,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
     fn step(&mut self, partition: &mut Partition<E>, work: &mut Work<E>, event: Event) {
         let now = work.node.now();
         let (runtime, life) = (&mut self.runtime, self.life);
-        if let Some(core) = runtime.core_mut() {
+        // A new trim is due at once. If the runtime saw that as it wakes, it would take it for a timer that is late.
+        let refreshes_last = runtime.is_loading() || matches!(event, Event::Partition);
+        if !refreshes_last && let Some(core) = runtime.core_mut() {
             core.refresh(&partition.state.replica, &work.node.config);
         }
         let mut host = OnPartition {
@@ -339,7 +341,7 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
             next_read: &mut self.next_read,
             client: None,
         };
-        let (bytes, was_loading) = (host.holdings.bytes(), runtime.is_loading());
+        let bytes = host.holdings.bytes();
         match event {
             Event::Partition => runtime.follow(now, &mut host),
             Event::Marker {
@@ -406,8 +408,8 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
             work.node.config.ledger.watch(now.mono);
         }
         let runtime = &mut self.runtime;
-        // A trim can have begun during the load, and the next step may be far away.
-        if was_loading && let Some(core) = runtime.core_mut() {
+        // A trim can also have begun during a load, and the next step may be far away.
+        if refreshes_last && let Some(core) = runtime.core_mut() {
             core.refresh(&partition.state.replica, &work.node.config);
         }
         if let Some(core) = runtime.core()
