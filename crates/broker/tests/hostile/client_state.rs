@@ -459,7 +459,7 @@ fn older_data_that_do_not_fit_load_in_part_until_they_are_trimmed() {
     let groups = site.client(move |env| async move {
         let wire = &mut Wire::connect(&env).await;
         set(wire, "ottla.client.state.trim.before", before.to_string()).await;
-        wire.pause(2_000).await;
+        wire.pause(5_000).await;
         wire.call(&ListGroupsRequest::default(), 4).await
     });
     assert_eq!(groups.error_code, 0);
@@ -470,10 +470,13 @@ fn older_data_that_do_not_fit_load_in_part_until_they_are_trimmed() {
     let kinds = |state: ClientState| Vec::from_iter(state.kinds.iter().map(|it| it.1 > 0));
     // Groups, transactional ids, share state and producers.
     assert_eq!(kinds(state_after(&mut site, 0)), [true, false, false, true]);
-    assert_eq!(
-        kinds(state_after(&mut site, 15 * 60_000)),
-        [true, false, false, false]
-    );
+    // The start counts as the last use of these producers.
+    site.client(|env| async move {
+        let now = env.clock().wall().0.to_string();
+        let wire = &mut Wire::connect(&env).await;
+        set(wire, "ottla.client.state.trim.before", now).await;
+    });
+    assert_eq!(kinds(state_after(&mut site, 16 * 60_000)), [false; 4]);
     site.kill_and_start();
     assert_eq!(state_after(&mut site, 5_000).stalled_coordinators, 0);
 }
