@@ -61,6 +61,8 @@ pub(super) struct State {
     fail: Option<Fail>,
     held_write: Option<watch::Receiver<()>>,
     held_rename: Option<watch::Receiver<()>>,
+    /// See [`MemDisk::spare`].
+    spared: Option<&'static str>,
     lost_writes: u32,
     capacity: Option<usize>,
     /// The content of each file at its last sync.
@@ -209,6 +211,11 @@ impl MemDisk {
         release
     }
 
+    /// Writes to the files whose names begin with `prefix` neither wait nor fail.
+    pub fn spare(&self, prefix: &'static str) {
+        self.with(|state| state.spared = Some(prefix));
+    }
+
     /// The next rename waits until the result is dropped.
     pub fn hold_next_rename(&self) -> watch::Sender<()> {
         let (release, held) = watch::channel(());
@@ -297,6 +304,15 @@ impl State {
             }
             _ => Ok(()),
         }
+    }
+
+    fn spares(&self, ino: usize) -> bool {
+        let has_name = |prefix, path: &Path| {
+            (path.file_name().and_then(|it| it.to_str())).is_some_and(|it| it.starts_with(prefix))
+        };
+        (self.spared).is_some_and(|prefix| {
+            (self.entries.iter()).any(|(path, it)| *it == ino && has_name(prefix, path))
+        })
     }
 
     fn is_dir(&self, path: &Path) -> bool {
@@ -577,7 +593,9 @@ impl MemFile {
                 }
                 Err(error)
             };
-            if let Err(error) = state.check("write") {
+            if let Err(error) = state.check("write")
+                && !state.spares(self.ino)
+            {
                 return partial(state, error);
             }
             if let Err(error) = state.room(self.ino, offset as usize + data.len()) {
@@ -619,7 +637,11 @@ impl File for MemFile {
         offset: u64,
         buffers: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        let Some(mut held) = self.disk.with(|state| state.held_write.take()) else {
+        let take = |state: &mut State| match state.spares(self.ino) {
+            true => None,
+            false => state.held_write.take(),
+        };
+        let Some(mut held) = self.disk.with(take) else {
             return ready(self.write_now(offset, &buffers)).left_future();
         };
         let file = self.clone();

@@ -33,11 +33,16 @@ fn recover(disk: &MemDisk) -> Recovered {
     opened.unwrap().1
 }
 
-/// The power fails at each step of the first sync. The write fits into one sector, which is left
+/// The power fails at each step of the second sync. Its write fits into one sector, which is left
 /// with garbage if it was not durable.
 pub fn power_losses_are_no_damage() {
     let disk = MemDisk::default();
     let mut log = create(&disk);
+    let first = (400..500)
+        .map(|size| batch(0, 1, size, 0))
+        .find(|it| it.len() == 512);
+    append(&mut log, &first.unwrap(), 1);
+    flush(&mut log, true);
     let (base, before) = (disk.copy(), disk.op_count());
     append(&mut log, &batch(1, 2, 20, 0), 1);
     flush(&mut log, true);
@@ -48,7 +53,7 @@ pub fn power_losses_are_no_damage() {
             let found = recover(&crash.rebuild_torn(|atom| atom != lost, |_| true));
             assert_eq!(found.faulty, [], "after {done} operations");
             let is_acknowledged = done == ops.len();
-            assert!(!is_acknowledged || found.log_end == NextOffset(2));
+            assert!(!is_acknowledged || found.log_end == NextOffset(3));
         }
     }
 }

@@ -185,8 +185,11 @@ pub fn an_unreadable_place_is_not_the_end() {
     // One acknowledged job without a later one that confirms it.
     let disk = MemDisk::default();
     let mut log = create(&disk, &large());
-    append(&mut log, &batch(1, 1, 600, 100), 0);
-    assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(1));
+    // The first sync of a segment confirms itself.
+    for end in 1..=2 {
+        append(&mut log, &batch(1, 1, 600, 100), 0);
+        assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(end));
+    }
     let calls = {
         let disk = disk.copy();
         open(&disk, &large()).unwrap();
@@ -207,7 +210,7 @@ pub fn an_unreadable_place_is_not_the_end() {
         if let Ok((log, recovered)) = opened {
             assert_eq!(
                 (log.log_end_offset(), recovered.torn_bytes),
-                (NextOffset(1), 0)
+                (NextOffset(2), 0)
             );
         }
     }
