@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker::{ClusterConfig, Limits, ListenerConfig, Node, Roles};
@@ -22,6 +23,8 @@ pub struct Cluster {
     pub nodes: Vec<NodeId>,
     pub descriptors: [Arc<Descriptors>; 4],
     pub client: NodeId,
+    /// While it is set, a machine starts without its broker, so that a tool can use its disk.
+    pub starts_no_broker: Arc<AtomicBool>,
 }
 
 pub fn host(id: i32) -> String {
@@ -51,7 +54,9 @@ impl Cluster {
         profile.disk.damage = Damage::Reported;
         let mut world = World::new(1, profile);
         let descriptors = [(); 4].map(|()| Descriptors::unlimited());
+        let starts_no_broker = Arc::new(AtomicBool::new(false));
         let start = |id| {
+            let is_idle = starts_no_broker.clone();
             let descriptors = descriptors[id as usize].clone();
             let mut config = config(limits.clone(), settings);
             config.node_id = BrokerId(id);
@@ -74,8 +79,12 @@ impl Cluster {
             };
             world.start_node(&host(id), move |env| {
                 let starting = Node::start(machine(env, descriptors.clone()), config.clone());
+                let is_idle = is_idle.load(Ordering::Relaxed);
                 async move {
-                    let _node = starting.await.expect("it starts");
+                    let _node = match is_idle {
+                        true => None,
+                        false => Some(starting.await.expect("it starts")),
+                    };
                     std::future::pending().await
                 }
             })
@@ -87,6 +96,7 @@ impl Cluster {
             nodes,
             descriptors,
             client,
+            starts_no_broker,
         };
         cluster.wait(5_000);
         cluster

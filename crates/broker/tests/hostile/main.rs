@@ -26,6 +26,7 @@ mod connections;
 mod coordinator;
 mod copies;
 mod cut_links;
+mod damage;
 mod deletions;
 mod disk_troubles;
 mod edited_files;
