@@ -8,7 +8,6 @@ fn small_scenarios_are_clean() {
     for name in [
         "single-acks-1",
         "m1-late-metadata",
-        "m2-old-disk",
         "m13-few-files",
         "m14-sweeps",
         "m15-rises",

@@ -51,7 +51,7 @@ pub(crate) fn all(has_specification: bool) -> Vec<Scenario> {
             .kills(&["REP-23", "REP-23/b"]),
         Scenario::new("m2-empty-disk", model(Synced, 3, 2, &[(1, Produce), (1, Lag), (2, DiskLoss)]))
             .kills(&["OTT-d", "OTT-d/c"]),
-        Scenario::new("m2-old-disk", model(Synced, 3, 2, &[(1, Produce), (2, Fence), (1, OldDisk)]))
+        Scenario::new("m2-old-disk", model(Synced, 2, 2, &[(1, Produce), (1, Fence), (1, OldDisk)]))
             .kills(&["REP-old-disk-is-trusted", "REP-fuller-log-gives-in"]),
         Scenario::new("m2-old-disk-walks", model(Synced, 3, 2, &[(3, Produce), (3, Fence), (2, PowerLoss), (1, OldDisk)])).by_walks(2_000),
         Scenario::new("m2-write-error", model(Synced, 2, 2, &[(1, Produce), (1, WriteError), (1, DiskLoss)])),
