@@ -65,6 +65,8 @@ impl Sessions {
         let arrivals = replicas.clone().filter_map(|id| self.unfenced_at(id));
         let since = heard.map_or(now, |it| arrivals.fold(it.since, Mono::max));
         let is_starting = |id: &BrokerId| image.broker(*id).is_some_and(|it| self.is_starting(it));
+        let is_avoided = |id: &BrokerId| self.reachability.is_avoided(image, *id, now);
+        change.avoid(replicas.clone().filter(is_avoided).collect());
         let awaited = match now < since.after_ms(image.broker_config().replica_lag_time_max_ms) {
             true => Awaited::Running {
                 starting: replicas.filter(is_starting).collect(),

@@ -201,7 +201,7 @@ impl Reachability {
             .filter(|(sender, (accused, _))| self.is_broken(*sender, *accused))
     }
 
-    fn is_avoided(&self, image: &Image, id: BrokerId, now: Mono) -> bool {
+    pub fn is_avoided(&self, image: &Image, id: BrokerId, now: Mono) -> bool {
         let until = (image.broker(id)).and_then(|it| self.avoided_until.get(&(id, it.epoch)));
         until.is_some_and(|until| now < *until)
     }

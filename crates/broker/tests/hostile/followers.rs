@@ -394,11 +394,13 @@ pub fn producers_do_not_wait_for_the_throttle_of_a_replica_that_joins() {
         cluster.wait(1_000);
         cluster.reassign(&small, &[1, 2]);
         let slowest = cluster.times_to_produce(&small, 1_000, 0).pop();
-        assert_eq!(cluster.leader_and_isr(&small), (1, vec![1, 2]), "{side}");
-        slowest
+        slowest.filter(|_| cluster.leader_and_isr(&small) == (1, vec![1, 2]))
     };
     for side in ["leader", "follower"] {
-        assert!((0..4).any(|it| slowest_ms(side, it) < Some(100)), "{side}");
+        assert!(
+            (0..4).any(|it| slowest_ms(side, it).is_some_and(|ms| ms < 100)),
+            "{side}"
+        );
     }
 }
 

@@ -46,10 +46,19 @@ impl Change<'_> {
             && self.after.uncompared.contains(&sender)
             && !self.brokers.is_fenced(sender)
         {
-            sometimes!(Rare: "a leader steps down for a comparison of the logs");
-            self.set_isr(Vec::new());
-            self.after.uncompared = self.after.replicas.clone();
+            self.step_down_for_comparison();
         }
+    }
+
+    pub(super) fn step_down_for_comparison(&mut self) {
+        sometimes!(Rare: "a leader steps down for a comparison of the logs");
+        self.set_isr(Vec::new());
+        self.after.uncompared = self.after.replicas.clone();
+    }
+
+    /// Other brokers have not reached these lately. So they win a comparison only to save committed records.
+    pub fn avoid(&mut self, brokers: Vec<BrokerId>) {
+        self.avoided = brokers;
     }
 
     /// Elects `eligible`, which is a running member of the ELR, or a replica with a better log, if the reports are in.
@@ -89,7 +98,7 @@ impl Change<'_> {
             best.is_some_and(|best| {
                 // A shorter log can be an old one, and so must not lead next without a comparison.
                 (self.after.elr.contains(id) && best.extends(&log))
-                    || (self.brokers.is_fenced(*id) && is_better(&log, &best))
+                    || (self.brokers.is_fenced(*id) && self.is_better(*id, &log, &best))
             })
         };
         let replicas = self.after.replicas.iter().copied();
@@ -106,14 +115,12 @@ impl Change<'_> {
         let logs = || (running.iter()).filter_map(|id| Some((*id, self.sound_log(*id)?)));
         let eligible = logs().filter(|(id, _)| self.after.elr.contains(id));
         let mut best = eligible.min_by_key(|(id, it)| {
-            (
-                Reverse((it.last_epoch, it.log_end)),
-                self.brokers.status(*id),
-            )
+            let reach = Reverse((it.last_epoch, it.log_end));
+            (self.avoided.contains(id), reach, self.brokers.status(*id))
         })?;
         for _ in running {
             let mut others = logs().filter(|(id, _)| !self.after.given_up.contains(id));
-            match others.find(|(_, it)| is_better(it, &best.1)) {
+            match others.find(|(id, it)| self.is_better(*id, it, &best.1)) {
                 Some(better) => best = better,
                 None => break,
             }
@@ -126,9 +133,11 @@ impl Change<'_> {
         let report = self.reports.get(&id)?;
         (report.extent).filter(|_| report.health == Health::Sound && !self.lacks_directory(id))
     }
-}
 
-fn is_better(log: &Extent, than: &Extent) -> bool {
-    log.extends(than)
-        || (log.lineage.is_some() && than.lacks_committed_of(log) && !log.lacks_committed_of(than))
+    fn is_better(&self, id: BrokerId, log: &Extent, than: &Extent) -> bool {
+        (log.extends(than) && !self.avoided.contains(&id))
+            || (log.lineage.is_some()
+                && than.lacks_committed_of(log)
+                && !log.lacks_committed_of(than))
+    }
 }

@@ -32,6 +32,8 @@ impl Change<'_> {
             .or_else(|| self.best(|id| after.isr == [after.leader] && self.is_trusted(id)));
         if let Some(successor) = successor {
             self.hand_over_to(successor);
+        } else if after.isr == [after.leader] && self.best(|id| after.elr.contains(&id)).is_some() {
+            self.step_down_for_comparison();
         }
     }
 

@@ -65,6 +65,7 @@ pub struct Change<'a> {
     reports: BTreeMap<BrokerId, Report>,
     /// Whose reports a comparison of the logs still needs. `None` if the caller has not brought the reports.
     awaited: Option<Awaited>,
+    avoided: Vec<BrokerId>,
     restarted: Option<BrokerId>,
     old_logs: Vec<BrokerId>,
     /// In a new leader epoch, the leader forgets what its followers have claimed.
@@ -101,6 +102,7 @@ impl<'a> Change<'a> {
             brokers,
             reports: BTreeMap::new(),
             awaited: None,
+            avoided: Vec::new(),
             restarted: None,
             old_logs: Vec::new(),
             needs_leader_epoch: false,
