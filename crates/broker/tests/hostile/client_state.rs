@@ -359,8 +359,9 @@ fn known_producers_go_on_and_their_retries_are_recognised_after_a_restart() {
         assert!(more < count / 10);
         assert_eq!(append(wire, 0, 0).await, (ErrorCode::NONE, 0));
         assert_eq!(append(wire, 0, 1).await, (ErrorCode::NONE, count + more));
+        set(wire, "producer.id.expiration.ms", 60_000.to_string()).await;
     });
-    assert_eq!(state_after(&mut site, 26 * 3_600_000).used_bytes, 0);
+    assert_eq!(state_after(&mut site, 11 * 60_000).used_bytes, 0);
 }
 
 /// Commits at whichever node coordinates the group.
