@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use env::{Disk, Env};
 use raft::{EPOCHS_SKIPPED_MIN, SnapshotId};
+use types::NextOffset;
 
 use super::open::directory;
-use super::recover::source_end_max;
 use super::{Quorum, QuorumError, marks};
 
 const LOGGER: &str = "ottla_broker::quorum::ahead";
@@ -29,12 +29,9 @@ impl<E: Env> Quorum<E> {
         self.is_ahead_of_recovery || log.is_some_and(|log| log.replica.is_ahead_of_leader())
     }
 
-    /// Whether a recovery has made the snapshot from a log that lacked committed records of this node.
-    pub(crate) fn is_ahead_of(&self, snapshot: SnapshotId) -> bool {
-        self.log.as_ref().is_some_and(|log| {
-            let committed = log.replica.committed_end();
-            source_end_max(committed, snapshot.end).is_some_and(|end| end < committed)
-        })
+    /// The end of the records that this node knows to be committed.
+    pub(crate) fn committed_end(&self) -> NextOffset {
+        (self.log.as_ref()).map_or(self.committed.end, |log| log.replica.committed_end())
     }
 
     /// Whether a leader between this log and the snapshot may have been elected without comparing logs.

@@ -86,13 +86,15 @@ pub(crate) async fn write<E: Env>(
     Ok(snapshot)
 }
 
-/// Checks the snapshot of another replica, and makes it durable.
+/// Checks the snapshot of another replica, and makes it durable if `may_store` agrees. A later
+/// start goes on from a stored one.
 pub(crate) async fn adopt<E: Env>(
     env: &E,
     dir: &Path,
     id: SnapshotId,
     bytes: Bytes,
     empty: Image,
+    may_store: impl FnOnce(&Image) -> bool,
 ) -> Result<(Snapshot, Image), StorageError> {
     let (path, copy) = (dir.join(name(id)), bytes.clone());
     let decoded = env
@@ -103,9 +105,11 @@ pub(crate) async fn adopt<E: Env>(
         path: path.clone(),
         reason,
     })?;
-    files::replace_durably(env.disk(), &path, bytes)
-        .await
-        .map_err(StorageError::io(&path))?;
+    if may_store(&decoded.1) {
+        files::replace_durably(env.disk(), &path, bytes)
+            .await
+            .map_err(StorageError::io(&path))?;
+    }
     Ok(decoded)
 }
 

@@ -460,6 +460,11 @@ impl<E: Env> QuorumTask<E> {
             Job::Published(end) => quorum.replay.published(end),
             Job::Called(call, result) => quorum.called(call, result)?,
             Job::Piece(Ok((download, is_last))) => quorum.piece_arrived(download, is_last),
+            Job::Downloaded(Ok(found))
+                if recover::has_left_out(&found.1, quorum.committed_end()) =>
+            {
+                quorum.is_ahead_of_recovery = true;
+            }
             Job::Downloaded(Ok(found)) => {
                 let (snapshot, image) = *found;
                 let may_forget = quorum.may_be_forgotten_by(snapshot.id);

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use env::{Entropy, Env};
-use metadata::Image;
-use protocol::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
+use metadata::{ConfigResource, Image, ResourceType};
+use protocol::{AbortTransactionRecord, ConfigRecord, MetadataRecord, ProducerIdsRecord};
 use raft::{ElectionState, VoterSet};
 use rand_core::Rng;
 use storage::Logs;
@@ -29,6 +29,8 @@ use super::{Identity, QuorumError, ahead, checkpoint, marks, missed, voters};
 
 const EPOCHS_SKIPPED: i32 = 100_000;
 const IDS_SKIPPED: i64 = 1_000_000_000;
+/// The key of the longest log that the last recovery has seen.
+const SOURCE_END: &str = "source.end";
 pub(crate) const OPEN_FILES_MAX: usize = 64;
 
 /// What an operator knows of the other nodes.
@@ -262,7 +264,7 @@ pub(crate) async fn store_recovered<E: Env>(
     source: Source<'_>,
     voters: VoterSet,
 ) -> Result<(), QuorumError> {
-    let image = skip_ahead(source.image, fresh_id(env));
+    let image = skip_ahead(source.image, source.end, fresh_id(env));
     let mut image = image.map_err(|error| QuorumError::Failed(error.to_string()))?;
     let epoch = (source.epoch.0.checked_add(EPOCHS_SKIPPED))
         .ok_or_else(|| QuorumError::Failed("there are no epochs left".into()))?;
@@ -324,13 +326,26 @@ pub async fn found_quorum<E: Env>(
 
 /// Whether the quorum may have been recovered between two images.
 pub(crate) fn is_recovery(old: &Image, new: &Image) -> bool {
-    source_end_max(old.position().0, new.position().0).is_some()
+    is_recovery_between(old.position().0, new.position().0)
 }
 
-/// If the quorum was recovered between two offsets: the most that the survivors can have had.
-pub(crate) fn source_end_max(old: NextOffset, new: NextOffset) -> Option<NextOffset> {
-    // Their logs can be shorter than `old`.
-    (new.0 - old.0 > IDS_SKIPPED / 2).then_some(NextOffset(new.0 - IDS_SKIPPED))
+fn is_recovery_between(old: NextOffset, new: NextOffset) -> bool {
+    // The survivors' logs can be shorter than `old`.
+    new.0 - old.0 > IDS_SKIPPED / 2
+}
+
+/// Whether `image` comes from a recovery whose survivors lacked some of the records below `committed`.
+pub(crate) fn has_left_out(image: &Image, committed: NextOffset) -> bool {
+    let (end, _) = image.position();
+    let noted = image.configs(&note()).get(SOURCE_END);
+    // Without the note, the records since the recovery count as the survivors'.
+    let source_end = (noted.and_then(|it| it.parse().ok())).unwrap_or(end.0 - IDS_SKIPPED);
+    is_recovery_between(committed, end) && source_end < committed.0
+}
+
+/// Where the metadata note the last recovery. No broker has this name.
+fn note() -> ConfigResource {
+    ConfigResource::new(ResourceType::Broker, "recovery")
 }
 
 /// Applies the whole log, because all of it may be committed. Returns the time of the last record.
@@ -350,7 +365,11 @@ async fn replay_all<E: Env>(found: &mut Found<E>) -> Result<Option<TimestampMs>,
 }
 
 /// New objects of tiered topics go to `space`.
-fn skip_ahead(old: &Image, space: Uuid) -> Result<Image, metadata::ImageError> {
+fn skip_ahead(
+    old: &Image,
+    source_end: NextOffset,
+    space: Uuid,
+) -> Result<Image, metadata::ImageError> {
     let mut old = old.clone();
     if old.has_open_transaction() {
         old.apply(&AbortTransactionRecord::default().into())?;
@@ -383,5 +402,12 @@ fn skip_ahead(old: &Image, space: Uuid) -> Result<Image, metadata::ImageError> {
         next_producer_id: old.next_producer_id() + IDS_SKIPPED,
     };
     new.apply(&ids.into())?;
+    let noted = ConfigRecord {
+        resource_type: note().resource_type.number(),
+        resource_name: note().name,
+        name: SOURCE_END.into(),
+        value: Some(source_end.0.to_string().into()),
+    };
+    new.apply(&noted.into())?;
     Ok(new)
 }

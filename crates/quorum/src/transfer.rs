@@ -16,6 +16,7 @@ use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use super::checkpoint::{self, Snapshot};
 use super::open::{contains, directory};
+use super::recover::has_left_out;
 use super::store::Change;
 use super::wire::{TOPIC, check, only};
 use super::{Job, Quorum};
@@ -39,9 +40,7 @@ pub(crate) struct Download {
 impl<E: Env> Quorum<E> {
     /// If a download is running, the replica asks again when that has ended.
     pub(crate) fn download(&mut self, from: BrokerId, id: SnapshotId) {
-        if self.is_ahead_of(id) {
-            self.is_ahead_of_recovery = true;
-        } else if !std::mem::replace(&mut self.is_downloading, true) {
+        if !std::mem::replace(&mut self.is_downloading, true) {
             self.fetch_piece(Download {
                 from,
                 id,
@@ -106,9 +105,11 @@ impl<E: Env> Quorum<E> {
             directory(self.logs.path()),
             self.empty.clone(),
         );
+        let committed = self.committed_end();
         self.jobs.push(Box::pin(async move {
-            let stored =
-                checkpoint::adopt(&env, &dir, download.id, download.bytes.into(), empty).await;
+            let (id, bytes) = (download.id, download.bytes.into());
+            let may_store = |image: &Image| !has_left_out(image, committed);
+            let stored = checkpoint::adopt(&env, &dir, id, bytes, empty, may_store).await;
             Job::Downloaded(stored.map(Box::new).map_err(|error| error.to_string()))
         }));
     }

@@ -172,3 +172,17 @@ fn a_running_node_that_a_recovery_has_passed_over_stops_and_keeps_its_logs() {
     restart(&mut cluster, 4);
     assert!(cluster.has_file(4, &["orders", "stray"]));
 }
+
+#[test]
+fn later_snapshots_do_not_hide_that_a_recovery_has_passed_over_a_node() {
+    let mut cluster = a_broker_has_the_newest_metadata();
+    cluster.kill(4);
+    cluster.recover(3, &[], &[1, 2, 4]).unwrap();
+    restart(&mut cluster, 3);
+    (0..10).for_each(|n| cluster.create(3, &format!("new-{n}"), 1));
+    cluster.stop(3);
+    restart(&mut cluster, 3);
+    cluster.start(4);
+    let error = cluster.ready(4).unwrap_err();
+    assert!(error.contains("has lost committed metadata"), "{error}");
+}
