@@ -33,6 +33,9 @@ pub(super) struct Disk {
     durable: usize,
     election: ElectionState,
     pub snapshot: SnapshotId,
+    /// Only a node whose disk has gone back compares logs when it starts. A comparison only withholds
+    /// votes, so on the other nodes it would add states and no behaviour.
+    has_gone_back: bool,
 }
 
 impl Disk {
@@ -43,6 +46,7 @@ impl Disk {
             durable: 0,
             election: ElectionState::NONE,
             snapshot: SnapshotId::default(),
+            has_gone_back: false,
         }
     }
 
@@ -74,7 +78,7 @@ impl Disk {
                 .filter_map(|(at, it)| Some((at, it.voters.clone()?)))
                 .collect(),
             committed: end(0),
-            may_be_old: true,
+            may_be_old: self.has_gone_back,
         };
         let config = QuorumConfig {
             voters: self.voters(first).clone(),
@@ -188,6 +192,7 @@ impl State {
         let disk = &mut *self.nodes[n].disk;
         self.lost_disks
             .push((disk.config.me, disk.log[..disk.durable].to_vec()));
+        disk.has_gone_back = true;
         disk.log.truncate(1);
         (disk.durable, disk.snapshot) = (1, SnapshotId::default());
         disk.election = ElectionState {
