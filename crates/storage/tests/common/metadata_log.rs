@@ -38,9 +38,10 @@ fn recover(disk: &MemDisk) -> Recovered {
 pub fn power_losses_are_no_damage() {
     let disk = MemDisk::default();
     let mut log = create(&disk);
-    let first = (400..500)
+    // It fills a block, so the second write does not repeat it.
+    let first = (4_000..4_096)
         .map(|size| batch(0, 1, size, 0))
-        .find(|it| it.len() == 512);
+        .find(|it| it.len() == 4_096);
     append(&mut log, &first.unwrap(), 1);
     flush(&mut log, true);
     let (base, before) = (disk.copy(), disk.op_count());
