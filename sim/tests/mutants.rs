@@ -75,3 +75,21 @@ fn a_broken_promise_to_a_client_breaks_its_invariant() {
     }
     types::mutants::activate_in_thread(None);
 }
+
+#[test]
+fn an_absent_directory_that_starts_empty_breaks_its_invariant() {
+    for text in [
+        include_str!("../seeds/absent-disk.toml"),
+        include_str!("../seeds/absent-log.toml"),
+    ] {
+        let scenario = Scenario::from_toml(text).unwrap();
+        let broken = |mutant| {
+            types::mutants::activate_in_thread(mutant);
+            let failure = run_scenario(&scenario, TraceOptions::default()).0.failure;
+            failure.map(|it| it.violation)
+        };
+        let found = broken(Some("OWN-absent-starts-empty"));
+        assert_eq!(found.map(|it| it.invariant), Some("L17"));
+        assert_eq!(broken(None), None);
+    }
+}
