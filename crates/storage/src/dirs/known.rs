@@ -5,7 +5,7 @@
 //! before the log takes a record.
 //!
 //! The folder of a node that earlier builds have run lacks the file `complete`. Then each log counts as known that
-//! the metadata expect.
+//! the metadata expect. So a new node takes no replicas until it has written that file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -53,6 +53,8 @@ struct State {
     unreported: BTreeSet<TopicPartition>,
     /// The logs whose files could not be written yet.
     unstored: BTreeMap<TopicPartition, String>,
+    /// Whether the file `complete` has yet to be written.
+    is_incomplete: bool,
     /// The files at the start. It is `None` unless this is a node that keeps the folder.
     listed: Option<Vec<String>>,
 }
@@ -105,6 +107,14 @@ impl KnownLogs {
         let logs = state.logs.range((start, Bound::Unbounded));
         let found = logs.filter(|(_, it)| **it == Presence::Found);
         found.map(|(id, _)| *id).take(count).collect()
+    }
+
+    /// Whether this node has no logs, and could not note that yet. If it got a replica and crashed before it made the
+    /// log, the next start would take that log for a lost one.
+    #[must_use]
+    pub fn is_unprepared(&self) -> bool {
+        let state = self.state();
+        state.is_incomplete && state.logs.is_empty()
     }
 
     /// Whether these are the logs of a node, which has called [`Logs::load_known`].
@@ -169,22 +179,36 @@ impl<D: Disk> Logs<D> {
             state.logs.insert(id, Presence::Expected);
             state.unstored.insert(id, file_name(&log));
         }
-        if self.store_known().await {
-            // Without this file, the next start does the same again.
-            let _ = self.create_known(&[COMPLETE.to_owned()]).await;
+        self.known().state().is_incomplete = true;
+        if let Err(error) = self.store_known().await
+            && self.known().is_unprepared()
+        {
+            tracing::warn!(target: "ottla_storage::known", event = "metadata_write_failed",
+                dir = %self.known_folder().display(), %error,
+                "the node cannot begin the list of its logs, and takes no replicas until it can");
         }
     }
 
-    /// Writes the files that could not be written before. Returns whether all are durable.
-    pub async fn store_known(&self) -> bool {
-        let unstored = self.known().state().unstored.clone();
-        let names = Vec::from_iter(unstored.values().cloned());
-        if !names.is_empty() && self.create_known(&names).await.is_err() {
-            return false;
+    /// Writes the files that could not be written before.
+    ///
+    /// # Errors
+    /// The disk is full, or fails. Call this again later.
+    pub async fn store_known(&self) -> io::Result<()> {
+        let (unstored, is_incomplete) = {
+            let state = self.known().state();
+            (state.unstored.clone(), state.is_incomplete)
+        };
+        if !unstored.is_empty() {
+            let names = Vec::from_iter(unstored.values().cloned());
+            self.create_known(&names).await?;
+            let mut state = self.known().state();
+            state.unstored.retain(|id, _| !unstored.contains_key(id));
         }
-        let mut state = self.known().state();
-        state.unstored.retain(|id, _| !unstored.contains_key(id));
-        true
+        if is_incomplete {
+            self.create_known(&[COMPLETE.to_owned()]).await?;
+            self.known().state().is_incomplete = false;
+        }
+        Ok(())
     }
 
     /// Whether the directory of an open log is gone, or has lost its topic id. An error of the disk proves neither.

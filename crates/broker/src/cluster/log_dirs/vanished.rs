@@ -87,7 +87,7 @@ pub(crate) async fn watch_logs<E: Env>(log_dirs: Arc<LogDirs<E>>) {
     let (logs, mut last) = (&log_dirs.shards.logs, None);
     loop {
         pause(&log_dirs.env, PROBE_INTERVAL_MS).await;
-        logs.store_known().await;
+        let _ = logs.store_known().await;
         let due = logs.known().found_after(last, LOGS_AT_ONCE);
         last = due.last().copied().filter(|_| due.len() == LOGS_AT_ONCE);
         for id in due {

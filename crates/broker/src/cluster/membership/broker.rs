@@ -221,6 +221,8 @@ impl<E: Env> Lifecycle<E> {
             let is_opening = !*self.are_logs_open.borrow()
                 && image.has_several_brokers()
                 && !image.is_active(config.node_id);
+            let is_unprepared =
+                self.shards.logs.known().is_unprepared() && !image.is_active(config.node_id);
             let asked_at = env.clock().mono();
             let makes_way = must_make_way(&self.cluster, &self.shards.logs);
             let request = BrokerHeartbeatRequest {
@@ -228,7 +230,7 @@ impl<E: Env> Lifecycle<E> {
                 broker_epoch,
                 current_metadata_offset: image.position().0.0 - 1,
                 offline_log_dirs: offline.collect(),
-                want_fence: is_opening || makes_way,
+                want_fence: is_opening || is_unprepared || makes_way,
                 ottla_silent_leaders: (self.cluster.neighbours).silent(
                     replication,
                     asked_at,
