@@ -97,6 +97,8 @@ const NEEDS: &[(&str, Need)] = &[
     ("ottla serve", Instead("0.0.0.0:9092", "127.0.0.1:0")),
     ("--output json", Instead("localhost:0", "127.0.0.1:0")),
     ("/var/lib/ottla", Instead("/var/lib/ottla", "new-data")),
+    // The cluster has no other node.
+    ("--survivor", Instead(" --survivor copy-of-node-4", "")),
     // The directory `data` is formatted.
     (
         "ottla format --config server.properties",
@@ -272,7 +274,7 @@ fn examples_of_document(path: &Path) -> Vec<Example> {
         let line = line.strip_prefix("target/release/").unwrap_or(line);
         let text = line.split("   ").next().unwrap().to_owned();
         Example {
-            needs_node: !text.starts_with("ottla serve"),
+            needs_node: !(text.starts_with("ottla serve") || text.starts_with("ottla log ")),
             source: path.display().to_string(),
             text,
         }

@@ -18,8 +18,6 @@ pub(super) const BUGS: &[Mutant] = &[
         "a full disk takes back records that followers have, in the same epoch"),
     bug("OTT-d", "controller", &["R2", "C9"], "specs",
         "a replica with an empty disk can be elected"),
-    bug("OTT-d/b", "broker", &["R2"], "broker",
-        "a replica whose directory is gone opens an empty log and leads"),
     bug("OTT-d/c", "controller", &["R2"], "specs",
         "a replica with an empty disk returns to the ELR when it reports a sound log"),
     bug("OTT-e", "state-machine", &["G5", "G7", "G9", "V1", "V5"], "specs, state-machine",

@@ -15,6 +15,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     ("R6", "R20", "a guard: a commit waits for each replica that the controller can elect"),
     ("R11", "R20 R12", "a guard: only a fetch of this epoch and process counts"),
     ("R18", "R9 R13 W8", "a read from a follower is judged like any other"),
+    ("R25", "R24 R26", "only by its effects; model M2 checks that a fuller replica is not cut"),
     ("K2", "K23", "a guard: epochs only rise"),
     ("K7", "K23 K10", "a guard: a commit ends in the leader's epoch"),
     ("K9", "K23", "a guard: the high watermark only rises"),
@@ -81,6 +82,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
 const GUARANTEES: &[(&str, &str)] = &[
     ("An acknowledged record is not lost", "R10 R2 L6 L9"),
     ("A record that a consumer has read keeps its offset and content", "R9 R13 R14"),
+    ("A disk that [returns from a snapshot](operating/snapshots.md) does not win against a running replica", "R24 R26"),
     ("A retry writes no duplicate", "P1 P2 P3 P4 P7"),
     ("A transaction is visible completely or not at all", "T1 T6 T7 T9 T10"),
     ("A committed offset is as safe as an acknowledged record", "G5 G7 G14 G17 G19"),

@@ -119,7 +119,7 @@ impl<D: Disk> Publisher<D> {
                     self.shard_map.fix(|| new.brokers().count());
                     self.logs.set_owner(&topic.name, partition);
                     let install = Install {
-                        expects_log: is_first && (is_awaited || is_trusted && !mutant!("OTT-d/b")),
+                        expects_log: is_first && (is_awaited || is_trusted),
                         working_dirs: new.broker(me).map_or(0, |it| it.log_dirs.len()),
                         partition,
                         topic: topic.name.clone(),

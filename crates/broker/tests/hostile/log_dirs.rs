@@ -7,7 +7,7 @@ use protocol::{AlterReplicaLogDirsRequest, Str};
 use types::ErrorCode;
 use world::Profile;
 
-use crate::answers::produce;
+use crate::answers::{fetch, produce};
 use crate::cluster::Cluster;
 use crate::nodes::{Nodes, founder};
 use crate::quorum::with_snapshots;
@@ -197,6 +197,12 @@ pub fn a_move_copies_no_old_block_from_the_page_cache() {
     wait(&mut site, 1_000);
     assert!(!has(&site, "/data/a-0"));
     assert_eq!(write(&mut site, "a", 1), Ok(1));
+    let answer = site.client(|env| async move {
+        let request = fetch(&Str::from("a"), 1 << 20);
+        Wire::connect(&env).await.call(&request, 12).await
+    });
+    let records = &answer.responses[0].partitions[0].records;
+    assert!(records.as_ref().is_some_and(|it| it.len() > 100_000));
 }
 
 /// One record is committed, and no replica has synced it.

@@ -13,8 +13,8 @@ use types::{ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use crate::answers::produce;
 use crate::cluster::Cluster;
-use crate::neighbours::{assert_no_stall_with, site_of};
-use crate::site::{Site, Wire, config, frame, limits, pause};
+use crate::neighbours::{assert_no_stall_with, site_in};
+use crate::site::{Site, Wire, config, frame, limits, narrow, pause};
 
 const TOPIC: Str = Str::from_static("orders");
 const MINUTE_MS: i64 = 60_000;
@@ -151,7 +151,8 @@ pub fn a_large_checkpoint_needs_more_records() {
 #[test]
 pub fn other_topics_do_not_wait_for_their_snapshot() {
     let settings = [("log.retention.ms", "-1"), ("log.segment.bytes", "2100000")];
-    let mut site = site_of(1, config(limits(), &settings));
+    // A wide connection would copy the whole response at once, which counts as the broker's work.
+    let mut site = site_in(narrow(), 1, config(limits(), &settings));
     write(&mut site, 0..30_000);
     // With so slow a CPU, they take as long as 900,000.
     assert_no_stall_with(

@@ -181,7 +181,6 @@ fn planted_bugs_give_the_wrong_results_that_they_describe() {
     assert_ne!(listed, ErrorCode::NONE);
     let removed = with("OTT-a", replication::answer_of_a_removed_leader);
     assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    assert!(!with("OTT-d/b", replication::survives_a_missing_directory));
     assert!(!with(
         "OTT-hidden-epoch",
         replication::survives_damage_of_a_whole_epoch

@@ -38,9 +38,13 @@ fn site(partitions: i32, settings: &[(&str, &str)]) -> Site {
 }
 
 pub fn site_of(partitions: i32, config: BrokerConfig) -> Site {
+    site_in(Profile::calm(), partitions, config)
+}
+
+pub fn site_in(profile: Profile, partitions: i32, config: BrokerConfig) -> Site {
     let profile = Profile {
         schedule: Schedule::Fifo,
-        ..Profile::calm()
+        ..profile
     };
     let config = BrokerConfig {
         shards: 1,

@@ -593,7 +593,7 @@ fn survives(harm: impl FnOnce(&mut Cluster, &Str)) -> bool {
     isr == [1, 2] && has_records(&cluster.fetch(leader, &topic, 10, ""))
 }
 
-pub fn survives_a_missing_directory() -> bool {
+fn survives_a_missing_directory() -> bool {
     survives(|cluster, topic| {
         let (node, dir) = (cluster.nodes[1], format!("/data/{topic}-0"));
         let moving = cluster
