@@ -117,6 +117,21 @@ fn an_unclean_election_gives_up_a_log_that_was_deleted_under_its_node() {
 }
 
 #[test]
+fn a_directory_with_only_its_topic_id_is_no_log() {
+    let mut site = site(&[], 0);
+    rename(&mut site, "/data/a-0", "/aside");
+    site.on_broker(|env| async move { env.disk().create_dir_all("/data/a-0".as_ref()).await })
+        .unwrap();
+    rename(
+        &mut site,
+        "/aside/partition.metadata",
+        "/data/a-0/partition.metadata",
+    );
+    restart(&mut site);
+    assert_eq!(write(&mut site, "a"), None);
+}
+
+#[test]
 fn a_log_that_a_crash_kept_from_being_created_is_no_loss() {
     let mut site = site(&[], 0);
     // The metadata log has its files open already.

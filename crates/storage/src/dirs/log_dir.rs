@@ -83,14 +83,19 @@ pub(crate) async fn read_state<D: Disk>(
 }
 
 /// Whether the directory has a log of this topic. One that has lost `partition.metadata` counts if it has segments.
-/// Without them it may have been emptied, because an open log writes its other files again.
+/// Without them it may have been emptied, because an open log writes its other files again. That file alone is no log.
 pub(crate) async fn has_log_of<D: Disk>(
     disk: &D,
     dir: &Path,
     id: Uuid,
 ) -> Result<bool, StorageError> {
     match read_metadata(disk, dir).await? {
-        Some(found) => Ok(found == id || id_by_state(disk, dir).await? == Some(id)),
+        Some(found) if found == id => {
+            let entries = disk.list(dir).await.map_err(StorageError::io(dir))?;
+            let is_evidence = |it: &DiskEntry| it.name == names::STATE || it.name == names::CLAIMS;
+            Ok(entries.iter().any(|it| is_segment(it) || is_evidence(it)))
+        }
+        Some(_) => Ok(id_by_state(disk, dir).await? == Some(id)),
         None => match disk.list(dir).await {
             Ok(entries) if entries.iter().any(is_segment) => {
                 Ok(id_by_state(disk, dir).await? == Some(id))

@@ -328,7 +328,8 @@ impl<D: Disk> Logs<D> {
                 .await?;
             tracing::warn!(target: "ottla_storage::placement", event = "leftover_log",
                 used = %path(home).display(), renamed = %to.display(),
-                "a log has a second copy, which is not used and can be deleted");
+                "a log has a second copy, which is not used: after an unclean election it can have records that the \
+                 other lacks, so look at it with `ottla log dump` before you delete it");
         }
         placement.set(partition, home, false);
         Ok(())
