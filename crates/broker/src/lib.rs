@@ -41,6 +41,8 @@ pub mod links;
 pub mod monitor;
 mod share;
 
+#[doc(hidden)]
+pub use cluster::log_dirs::roster::further_log_dirs;
 pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, Objects, OpenFiles, Roles};
 pub use guard::{ListenerSecurity, SaslConfig, SecurityConfig};
 pub use metadata::features::SUPPORTED as FEATURES;

@@ -40,6 +40,9 @@ pub(crate) async fn repair(env: &TokioEnv, data_dir: &Path, logs: &[PathBuf]) ->
     let others = logs.iter().filter_map(|it| it.parent());
     let others = others.filter(|it| !it.join(METADATA).exists() && !it.join(COPY).exists());
     let mut data_dirs = Vec::from_iter(others.chain([data_dir]).map(Path::to_owned));
+    // A topic that only damaged records had is taken from its directories, which can be on any disk of the node.
+    let further = broker::further_log_dirs(env.disk(), data_dir).await;
+    data_dirs.extend(further.into_iter().filter(|it| it.is_dir()));
     data_dirs.dedup();
     let name = data_dir.display();
     let notes = broker_tokio::repair_metadata(env, data_dir, &data_dirs).await;

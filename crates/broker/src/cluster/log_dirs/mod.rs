@@ -11,7 +11,7 @@ mod journal_disk;
 pub(crate) mod moves;
 pub(crate) mod open;
 mod probes;
-mod roster;
+pub(crate) mod roster;
 pub(crate) mod vanished;
 
 use std::path::Path;

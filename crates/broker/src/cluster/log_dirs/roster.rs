@@ -25,6 +25,12 @@ pub(super) enum Content {
     Unusable,
 }
 
+/// The other log directories of the node whose first one is `first`, as of its last start.
+pub async fn further_log_dirs(disk: &impl Disk, first: &Path) -> Vec<PathBuf> {
+    let roster = Roster::load(disk, first).await.unwrap_or_default();
+    roster.0.into_iter().map(|(_, path)| path).collect()
+}
+
 impl Roster {
     /// `None` if the file is missing or damaged.
     pub async fn load(disk: &impl Disk, first: &Path) -> Option<Roster> {
