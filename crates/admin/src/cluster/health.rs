@@ -125,8 +125,10 @@ pub fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32, String
         true => (
             BROKEN,
             "damaged records or unusable logs, and a partition has no other copy in sync",
-            "check that disk and the node's log; then stop the node, and run `ottla log repair DIR`, which gives \
-             up the damaged records and keeps the rest; docs/operating/troubleshooting.md says how to get them back",
+            "check that disk and the node's log; if a directory is missing, bring it back and restart the node, or \
+             accept its loss with `ottla cluster partitions elect --unclean`; if records are damaged, stop the node, \
+             and run `ottla log repair DIR`, which gives up those records and keeps the rest; \
+             docs/operating/troubleshooting.md says how to get them back",
         ),
         false => (
             DEGRADED,
@@ -272,7 +274,9 @@ pub fn judge(
                 counted(leaderless.len(), "partition"),
                 some(&leaderless)
             ),
-            "start the nodes that were in sync last (`ottla cluster partitions list --troubled`)",
+            "start the nodes that were in sync last (`ottla cluster partitions list --troubled`); if they run, bring \
+             back the disk or directory that their logs miss, or accept the loss with \
+             `ottla cluster partitions elect --unclean`",
         );
     }
     if !refused.is_empty() {

@@ -1,5 +1,6 @@
 //! Chooses the leader of a partition.
 
+use metadata::Durability;
 use types::{BrokerId, ErrorCode, sometimes};
 
 use super::{Awaited, Change, Status};
@@ -90,7 +91,11 @@ impl Change<'_> {
                 self.after.given_up = self.after.replicas.clone();
             }
             self.mark_uncompared(chosen);
-            self.is_unclean = true;
+            // An only replica that gets its directory back has all that it had synced.
+            self.is_unclean = self.rules.allows_unclean_election
+                || self.after.replicas.len() > 1
+                || self.rules.durability != Durability::Synced
+                || self.has_ends_in_doubt(chosen);
             self.needs_leader_epoch = true;
         }
     }
