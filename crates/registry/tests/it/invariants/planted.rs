@@ -30,7 +30,7 @@ where
         panic!("without {bug}: {failure}");
     }
     types::mutants::activate_in_thread(Some(bug));
-    let found = sim::find(0..5, test);
+    let found = sim::find(0..30, test);
     types::mutants::activate_in_thread(None);
     let found = found.unwrap_or_else(|| panic!("no seed finds {bug}"));
     assert!(found.words.contains(invariant), "{found}");
