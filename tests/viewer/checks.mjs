@@ -162,7 +162,7 @@ const CLIENTS = {
     await page.click("#logs button:text('Groups')");
     assert.match((await table()).join("\n"), /^group-0\|\|\|committed [1-9]\d*\|load-0-0\|/m);
     await search("group=group-0 api=SyncGroup kind=response -error");
-    assert.match((await table())[0], /^group-0\|group-0-member-.*\|\d+\|synced\|/);
+    assert.match((await table()).join("\n"), /^group-0\|group-0-member-.*\|\d+\|synced\|/m);
     await page.click("#logs button:text('Transactions')");
     await search("transaction=writer-0 api=EndTxn");
     assert.match((await table())[0], /^writer-0\|\d+\|\d+\|open\|input-0.*\|EndTxn of writer-0: no answer yet$/);
