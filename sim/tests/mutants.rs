@@ -88,8 +88,8 @@ fn an_absent_directory_that_starts_empty_breaks_its_invariant() {
             let failure = run_scenario(&scenario, TraceOptions::default()).0.failure;
             failure.map(|it| it.violation)
         };
-        let found = broken(Some("OWN-absent-starts-empty"));
-        assert_eq!(found.map(|it| it.invariant), Some("L17"));
+        let found = broken(Some("OWN-absent-starts-empty")).expect(text);
+        assert_eq!(found.invariant, "L17", "{found}");
         assert_eq!(broken(None), None);
     }
 }

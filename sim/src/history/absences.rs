@@ -60,8 +60,8 @@ impl Inner {
         }
         let is_deleted = self.catalog.image.topic_by_id(at.topic_id).is_none();
         // A first disk that fails may not have noted that the log exists.
-        let may_be_new =
-            self.log_end(id, at).is_none_or(|end| end == 0) || self.has_failed_disk(id);
+        let may_be_new = (self.registers.get(&at)).is_none_or(|it| it.committed_end() == 0)
+            || self.has_failed_disk(id);
         let holds = self.is_shared(at) || self.may_be_unclean(at) || may_be_new || is_deleted;
         self.judge.check("L17", holds, || {
             let _about = about::partition(at);
