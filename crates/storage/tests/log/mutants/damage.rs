@@ -195,12 +195,13 @@ pub fn an_unreadable_place_is_not_the_end() {
         open(&disk, &large()).unwrap();
         disk.calls()
     };
-    for from in 1..=calls {
+    // Few failed reads end within the first job, which is proven.
+    for (from, count) in (1..=calls).flat_map(|from| [4, 8, 16].map(|count| (from, count))) {
         let disk = disk.copy();
         let only = Some("read");
         disk.fail(Some(Fail {
             from,
-            count: 4,
+            count,
             kind: ErrorKind::Other,
             partial: false,
             only,
