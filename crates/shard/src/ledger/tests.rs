@@ -1,3 +1,5 @@
+//! Tests of the ledger.
+
 use std::net::Ipv4Addr;
 
 use state_machine::Need;
