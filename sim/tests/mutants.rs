@@ -76,20 +76,37 @@ fn a_broken_promise_to_a_client_breaks_its_invariant() {
     types::mutants::activate_in_thread(None);
 }
 
+/// The scenario breaks `invariant` with the planted `bug`, and nothing without it.
+fn assert_finds(scenario: &str, bug: &'static str, invariant: &str) {
+    let scenario = Scenario::from_toml(scenario).unwrap();
+    let broken = |mutant| {
+        types::mutants::activate_in_thread(mutant);
+        let failure = run_scenario(&scenario, TraceOptions::default()).0.failure;
+        failure.map(|it| it.violation)
+    };
+    let found = broken(Some(bug)).expect(bug);
+    assert_eq!(found.invariant, invariant, "{found}");
+    assert_eq!(broken(None), None);
+}
+
 #[test]
 fn an_absent_directory_that_starts_empty_breaks_its_invariant() {
-    for text in [
+    for scenario in [
         include_str!("../seeds/absent-disk.toml"),
         include_str!("../seeds/absent-log.toml"),
     ] {
-        let scenario = Scenario::from_toml(text).unwrap();
-        let broken = |mutant| {
-            types::mutants::activate_in_thread(mutant);
-            let failure = run_scenario(&scenario, TraceOptions::default()).0.failure;
-            failure.map(|it| it.violation)
-        };
-        let found = broken(Some("OWN-absent-starts-empty")).expect(text);
-        assert_eq!(found.invariant, "L17", "{found}");
-        assert_eq!(broken(None), None);
+        assert_finds(scenario, "OWN-absent-starts-empty", "L17");
     }
+}
+
+#[test]
+fn an_old_disk_that_is_trusted_breaks_its_invariant() {
+    let scenario = include_str!("../seeds/old-disk-with-a-fuller.toml");
+    assert_finds(scenario, "REP-old-disk-is-trusted", "R24");
+}
+
+#[test]
+fn a_committed_tail_that_is_deleted_breaks_its_invariant() {
+    let scenario = include_str!("../seeds/old-disk-leads-alone.toml");
+    assert_finds(scenario, "REP-committed-tail-is-deleted", "R26");
 }

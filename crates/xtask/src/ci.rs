@@ -61,7 +61,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ),
     (
         "REP-old-disk-is-trusted",
-        "sim/seeds/old-disk-with-the-others.toml",
+        "sim/seeds/old-disk-with-a-fuller.toml",
     ),
     ("REP-cut-off", "sim/seeds/cut-off-metadata.toml"),
     ("REP-cut-off/e", "sim/seeds/cut-off-metadata.toml"),
