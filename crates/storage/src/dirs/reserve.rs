@@ -106,7 +106,12 @@ impl<D: Disk> Reserve<D> {
         };
         files::remove(&self.disk, &self.dir.join(OLD_FILE)).await?;
         self.shrink_to(self.bytes).await?;
-        let free = self.free().await?;
+        let mut free = self.free().await?;
+        if free < self.margin() && self.held == 0 {
+            // A power loss can leave the file its blocks without its length.
+            files::remove(&self.disk, &self.path()).await?;
+            free = self.free().await?;
+        }
         if free < self.margin() && self.held <= self.half() {
             self.is_exhausted = true;
             let loan = self.margin().min(self.held.div_ceil(2));
