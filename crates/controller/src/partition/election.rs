@@ -100,9 +100,11 @@ impl Change<'_> {
         }
     }
 
-    /// Whether the replica is in the ELR, and has run ever since it had all committed records.
+    /// Whether the replica is in the ELR, and has run ever since it had all committed records. An only replica has
+    /// nothing to be compared with, and sends no report.
     fn is_trusted(&self, id: BrokerId) -> bool {
-        self.after.elr.contains(&id) && !self.after.uncompared.contains(&id)
+        let after = &self.after;
+        after.elr.contains(&id) && (after.replicas == [id] || !after.uncompared.contains(&id))
     }
 
     /// The leader stays, unless it has left the ISR, or is drained and can be replaced.
