@@ -181,10 +181,8 @@ fn planted_bugs_give_the_wrong_results_that_they_describe() {
     assert_ne!(listed, ErrorCode::NONE);
     let removed = with("OTT-a", replication::answer_of_a_removed_leader);
     assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    assert!(!with(
-        "OTT-hidden-epoch",
-        replication::survives_damage_of_a_whole_epoch
-    ));
+    let admits = replication::a_damaged_leader_admits_no_follower_that_it_cannot_compare;
+    assert!(with("OTT-hidden-epoch", || std::panic::catch_unwind(admits)).is_err());
     let [_, second, ..] = with("OTT-overtake", replication::answers_to_first_batches);
     assert_eq!(second, ErrorCode::NONE);
     assert!(with("OTT-h", || quorum::sets_data_aside_after_damage(
