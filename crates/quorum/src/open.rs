@@ -37,6 +37,10 @@ const LOGGER: &str = "ottla_broker::quorum::open";
 /// Segments are deleted as a whole, when snapshots contain their records.
 pub(crate) const SEGMENT_BYTES: u32 = 32 << 20;
 
+/// An only voter begins an epoch at each start, even if the disk then refuses its first record. If it loses its vote, it
+/// skips so many epochs, so that it leads none twice.
+const UNRECORDED_EPOCHS_MAX: i32 = 1_000;
+
 /// What a node finds when it starts.
 pub struct Found<E: Env> {
     pub identity: Identity,
@@ -224,8 +228,10 @@ impl<E: Env> Found<E> {
         if let Some(error) = self.lost_vote.take() {
             // A log without voters is from a version that had only one.
             let is_unwritten = self.voters().is_empty() && !self.is_empty();
+            let is_alone = self.voters().iter().count() == 1;
+            let skipped = if is_alone { UNRECORDED_EPOCHS_MAX } else { 0 };
             self.election = ElectionState {
-                leader_epoch: self.last_epoch(),
+                leader_epoch: LeaderEpoch(self.last_epoch().0.saturating_add(skipped)),
                 leader_id: BrokerId::NONE,
                 voted: is_unwritten.then_some(self.identity.key),
             };
