@@ -4,7 +4,7 @@
 //! log. So the first log directory has the folder `known-logs`, with an empty file for each log. The file is durable
 //! before the log takes a record.
 //!
-//! The folder of a node that earlier builds have run lacks the file `complete`. Then each log counts as known that
+//! A folder without the file `complete` may not list all logs of its node. Then each log counts as known that
 //! the metadata expect. So a new node takes no replicas until it has written that file.
 
 use std::collections::{BTreeMap, BTreeSet};
