@@ -7,7 +7,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ const CHECK_DISK: &str = "check the path, and that its disk is mounted and has s
 pub struct Folder {
     root: PathBuf,
     durable: Arc<DurableFolders>,
+    /// Whether a request has found an object in the folder.
+    has_existed: Arc<AtomicBool>,
     put_delay: Duration,
     get_delay: Duration,
 }
@@ -38,6 +40,7 @@ impl Folder {
         Folder {
             root: root.into(),
             durable: Arc::default(),
+            has_existed: Arc::default(),
             put_delay: Duration::ZERO,
             get_delay: Duration::ZERO,
         }
@@ -56,6 +59,20 @@ impl Folder {
     fn path(&self, key: &str) -> Result<PathBuf, ObjectError> {
         check_key(key).map(|()| self.root.join(key))
     }
+
+    fn note_object(&self) {
+        self.has_existed.store(true, Ordering::Relaxed);
+    }
+
+    /// A missing file is a missing object only while its folder is there, or has yet to be created.
+    async fn check_root(&self) -> Result<(), ObjectError> {
+        let root = self.root.clone();
+        if !self.has_existed.load(Ordering::Relaxed) || blocking(move || root.try_exists()).await? {
+            return Ok(());
+        }
+        let message = "the folder of the bucket is missing, although it had objects";
+        Err(ObjectError::new(ErrorKind::OutcomeUnknown, message).with_remedy(CHECK_DISK))
+    }
 }
 
 impl ObjectStore for Folder {
@@ -65,7 +82,7 @@ impl ObjectStore for Folder {
             wait(self.put_delay).await;
             let (durable, depth) = (self.durable.clone(), key.matches('/').count());
             let written = blocking(move || write(&path, depth, &bytes, &durable)).await;
-            written.map_err(|mut error| {
+            written.map(|()| self.note_object()).map_err(|mut error| {
                 // Somebody has removed the unfinished file or its folder.
                 if error.kind == ErrorKind::NotFound {
                     error.kind = ErrorKind::OutcomeUnknown;
@@ -81,7 +98,13 @@ impl ObjectStore for Folder {
             let path = self.path(key)?;
             check_range(&range)?;
             wait(self.get_delay).await;
-            blocking(move || read(&path, range)).await
+            let read = blocking(move || read(&path, range)).await;
+            match &read {
+                Ok(_) => self.note_object(),
+                Err(error) if error.kind == ErrorKind::NotFound => self.check_root().await?,
+                Err(_) => {}
+            }
+            read
         })
     }
 
@@ -90,6 +113,9 @@ impl ObjectStore for Folder {
             let folder = check_prefix(prefix)?.to_owned();
             let (root, prefix) = (self.root.clone(), prefix.to_owned());
             let objects = blocking(move || list(&root, folder, &prefix)).await?;
+            if !objects.is_empty() {
+                self.note_object();
+            }
             Ok(Page {
                 objects,
                 next: None,
@@ -100,7 +126,8 @@ impl ObjectStore for Folder {
     fn delete<'a>(&'a self, keys: &'a [String]) -> Request<'a, ()> {
         Box::pin(async move {
             let paths = Vec::from_iter(keys.iter().map(|key| self.path(key)));
-            deletes::combine(keys, blocking(move || remove(&paths)).await?)
+            deletes::combine(keys, blocking(move || remove(&paths)).await?)?;
+            self.check_root().await
         })
     }
 }
@@ -240,8 +267,12 @@ fn list(root: &Path, folder: String, prefix: &str) -> io::Result<Vec<Listed>> {
         {
             let entry = entry?;
             let separator = if folder.is_empty() { "" } else { "/" };
-            let key = format!("{folder}{separator}{}", entry.file_name().display());
-            if !key.starts_with(prefix) {
+            let Ok(name) = entry.file_name().into_string() else {
+                continue;
+            };
+            let key = format!("{folder}{separator}{name}");
+            // Only root may read the folder `lost+found` of a file system.
+            if !key.starts_with(prefix) || check_key(&key).is_err() || key == "lost+found" {
                 continue;
             }
             if entry.file_type()?.is_dir() {

@@ -1,12 +1,16 @@
 //! A bucket in a cloud, through the crate `object_store`.
 //!
-//! [`providers`] reads each cloud's variables. The library builds and signs the requests, [`transport`] sends them, and
-//! [`responses`] judges what comes back. [`refusals`] knows the errors that concern an object or its encryption key.
+//! [`providers`] reads each cloud's variables, and [`roles`] those that name a role. The library builds and signs the requests,
+//! and [`transport`] sends them. [`proof`] and [`listing`] judge a success, and [`responses`] a failure. [`refusals`] knows the
+//! errors that concern an object or its encryption key.
 
 mod azure;
+mod listing;
+mod proof;
 mod providers;
 mod refusals;
 mod responses;
+mod roles;
 mod transport;
 
 use std::fmt;
@@ -26,7 +30,7 @@ pub(crate) use providers::{AMAZON, AZURE, GOOGLE};
 
 use self::azure::BlobDeleter;
 use self::providers::{Provider, Settings};
-use self::responses::Failure;
+use self::responses::{Failure, Finding};
 use self::transport::ContentMd5;
 use crate::{Credentials, deletes, misconfigured};
 
@@ -103,7 +107,21 @@ impl Bucket {
             Some(deleter) => deleter.delete(&self.name, &path).await,
             None => self.service.delete(&path).await,
         };
-        deleted.map_err(|it| explain(&it))
+        match deleted {
+            Err(error) if shows(&error, Finding::Unproven) => match self.get(key, 0..1).await {
+                Err(gone) if gone.kind == ErrorKind::NotFound => Ok(()),
+                _ => Err(explain(&error)),
+            },
+            deleted => deleted.map_err(|it| explain(&it)),
+        }
+    }
+
+    async fn read(&self, path: &Path, range: Option<GetRange>) -> object_store::Result<Bytes> {
+        let options = GetOptions {
+            range,
+            ..GetOptions::default()
+        };
+        self.service.get_opts(path, options).await?.bytes().await
     }
 }
 
@@ -114,16 +132,20 @@ impl ObjectStore for Bucket {
             let checksum = ContentMd5::of(bytes.clone()).await?;
             options.extensions.insert(checksum);
             let put = self.service.put_opts(&path, bytes.clone().into(), options);
-            let Err(error) = put.await.map_err(|it| in_bucket(explain(&it))) else {
+            let Err(failed) = put.await else {
                 return Ok(());
             };
-            if error.kind != ErrorKind::Refused(Refusal::Locked) {
+            let error = explain(&failed);
+            // A retention policy also forbids the repetition of a put whose response was lost.
+            let is_locked = error.kind == ErrorKind::Refused(Refusal::Locked);
+            if !is_locked && !shows(&failed, Finding::Unproven) {
                 return Err(error);
             }
-            // A retention policy also forbids the repetition of a put whose response was lost.
             match self.get(key, WHOLE).await {
                 Ok(stored) if stored == bytes => Ok(()),
-                Err(unknown) if unknown.kind == ErrorKind::OutcomeUnknown => Err(unknown),
+                Err(unknown) if is_locked && unknown.kind == ErrorKind::OutcomeUnknown => {
+                    Err(unknown)
+                }
                 _ => Err(error),
             }
         })
@@ -139,15 +161,14 @@ impl ObjectStore for Bucket {
                 _ if range.end > i64::MAX as u64 => Some(GetRange::Offset(range.start)),
                 _ => Some(GetRange::Bounded(range)),
             };
-            let options = GetOptions {
-                range,
-                ..GetOptions::default()
-            };
-            let read = async { self.service.get_opts(&path, options).await?.bytes().await };
-            match read.await {
-                Err(error) if Failure::of(&error).is_some_and(Failure::is_beyond_end) => {
-                    Ok(Bytes::new())
-                }
+            let is_whole = range.is_none();
+            let mut read = self.read(&path, range).await;
+            if is_whole && read.as_ref().is_err_and(|it| shows(it, Finding::Unproven)) {
+                // The response to a range repeats that range.
+                read = self.read(&path, Some(GetRange::Offset(0))).await;
+            }
+            match read {
+                Err(error) if shows(&error, Finding::BeyondEnd) => Ok(Bytes::new()),
                 read => read.map_err(|it| explain(&it)),
             }
         })
@@ -166,8 +187,7 @@ impl ObjectStore for Bucket {
             };
             let whole = Some(&*whole).filter(|it| !it.is_empty());
             let listed = self.service.list_paginated(whole, options).await;
-            let listed = listed.map_err(|it| in_bucket(explain(&it)))?;
-            // Consoles mark a folder with an object whose key ends with `/`. The library drops that `/`.
+            let listed = listed.map_err(|it| explain(&it))?;
             let objects = listed.result.objects.into_iter().filter_map(|it| {
                 let key = it.location.as_ref().strip_prefix(&self.prefix)?.to_owned();
                 (key.starts_with(prefix)).then_some(Listed { key, size: it.size })
@@ -196,26 +216,17 @@ fn explain(error: &object_store::Error) -> ObjectError {
     }
     let why = responses::printable(&pki::web::root_cause(error).to_string());
     match error {
-        Error::NotFound { .. } => ObjectError::new(ErrorKind::NotFound, why),
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
             ObjectError::new(ErrorKind::Refused(Refusal::Credentials), why)
                 .with_remedy("check the permissions of the credentials")
         }
-        Error::InvalidPath { .. } => misconfigured(why, "rename or delete that object"),
         _ => ObjectError::new(ErrorKind::OutcomeUnknown, why)
             .with_remedy("check the endpoint, the credentials and the network"),
     }
 }
 
-/// For requests that need no existing object.
-fn in_bucket(mut error: ObjectError) -> ObjectError {
-    if error.kind == ErrorKind::NotFound {
-        error.kind = ErrorKind::Refused(Refusal::NoBucket);
-        // Cloudflare's dashboard shows an endpoint that ends with the name of the bucket.
-        let create = responses::CREATE_BUCKET;
-        error.remedy = Some(format!("{create}; an endpoint must not include that name"));
-    }
-    error
+fn shows(error: &object_store::Error, finding: Finding) -> bool {
+    Failure::of(error).is_some_and(|it| it.finding == finding)
 }
 
 impl fmt::Debug for Bucket {

@@ -11,6 +11,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use reqwest::Url;
 
 use super::azure::{BlobDeleter, SharedKey};
+use super::roles::{self, Source};
 use super::transport::Transport;
 use super::{Connection, Service};
 use crate::{Credentials, misconfigured};
@@ -31,6 +32,10 @@ pub(crate) struct Provider {
     pub(super) address: &'static str,
     /// Whether the library leaves an object out of a listing if its key is the prefix.
     pub(super) omits_key_equal_to_prefix: bool,
+    /// The headers in which the service numbers its responses.
+    pub(super) request_id_headers: &'static [&'static str],
+    /// The error code for an object that its bucket lacks.
+    pub(super) missing_object_code: &'static str,
 }
 
 pub(crate) static AMAZON: Provider = Provider {
@@ -42,6 +47,9 @@ pub(crate) static AMAZON: Provider = Provider {
     credentials: "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY",
     address: "AWS_REGION and AWS_ENDPOINT_URL",
     omits_key_equal_to_prefix: false,
+    // Google also serves the API of S3.
+    request_id_headers: &["x-amz-request-id", "x-guploader-uploadid"],
+    missing_object_code: "NoSuchKey",
 };
 
 pub(crate) static GOOGLE: Provider = Provider {
@@ -53,6 +61,8 @@ pub(crate) static GOOGLE: Provider = Provider {
     credentials: "GOOGLE_APPLICATION_CREDENTIALS or GOOGLE_BEARER_TOKEN",
     address: "the name of the bucket and GOOGLE_BASE_URL",
     omits_key_equal_to_prefix: false,
+    request_id_headers: &["x-guploader-uploadid"],
+    missing_object_code: "NoSuchKey",
 };
 
 pub(crate) static AZURE: Provider = Provider {
@@ -68,6 +78,8 @@ pub(crate) static AZURE: Provider = Provider {
     credentials: "AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or AZURE_CLIENT_SECRET",
     address: "AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_ENDPOINT",
     omits_key_equal_to_prefix: true,
+    request_id_headers: &["x-ms-request-id"],
+    missing_object_code: "BlobNotFound",
 };
 
 const OR_ROLE: &str = "to use the role of this machine or pod, choose the credentials `role`";
@@ -92,6 +104,15 @@ impl Settings<'_> {
         misconfigured(format!("{} needs the variable {names}", self.url), remedy)
     }
 
+    /// Fails if the variable `name` is set, and one of `others` is not.
+    pub fn require_with(&self, name: &str, others: &[&str]) -> Result<(), ObjectError> {
+        let missing = others.iter().find(|it| self.get(it).is_none());
+        match missing.filter(|_| self.get(name).is_some()) {
+            Some(other) => Err(self.missing(other, &format!("set it, or unset {name}"))),
+            None => Ok(()),
+        }
+    }
+
     fn require_role(&self, keys: &str) -> Result<(), ObjectError> {
         match self.credentials {
             Credentials::Role => Ok(()),
@@ -106,7 +127,8 @@ impl Settings<'_> {
         Some(endpoint.trim_end_matches('/').to_owned())
     }
 
-    fn transport(&self, endpoint: &str) -> Result<Transport, ObjectError> {
+    /// `endpoint` is the URL of the bucket.
+    fn transport(&self, endpoint: &str, source: Source) -> Result<Transport, ObjectError> {
         let is_plain = |it: &Url| {
             matches!(it.scheme(), "http" | "https")
                 && (it.username(), it.password()) == ("", None)
@@ -127,7 +149,7 @@ impl Settings<'_> {
         };
         (self.check_host)(endpoint.host_str().unwrap_or_default())
             .map_err(|why| ObjectError::new(ErrorKind::Refused(Refusal::Request), why))?;
-        Transport::new(self, &endpoint)
+        Transport::new(self, &endpoint, source)
     }
 
     /// The library's error is not shown, because it can quote a key.
@@ -167,34 +189,19 @@ fn amazon(settings: &Settings<'_>) -> Result<Connection, ObjectError> {
     let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
     let missing = keys.map(|name| Some(name).filter(|it| settings.get(it).is_none()));
     let mut builder = AmazonS3Builder::new();
-    let variables: &[_] = match missing {
-        [None, None] => &[
-            ("AWS_ACCESS_KEY_ID", Key::AccessKeyId),
-            ("AWS_SECRET_ACCESS_KEY", Key::SecretAccessKey),
-            ("AWS_SESSION_TOKEN", Key::Token),
-        ],
+    let (credentials, source) = match missing {
+        [None, None] => {
+            let variables = [
+                ("AWS_ACCESS_KEY_ID", Key::AccessKeyId),
+                ("AWS_SECRET_ACCESS_KEY", Key::SecretAccessKey),
+                ("AWS_SESSION_TOKEN", Key::Token),
+            ];
+            let given = variables.map(|(name, key)| Some((key, settings.get(name)?)));
+            (given.into_iter().flatten().collect(), Source::Plain)
+        }
         [Some(_), Some(_)] if settings.credentials == Credentials::Role => {
             let sts = format!("https://sts.{region}.{}", amazon_domain(&region));
-            builder = builder.with_config(Key::StsEndpoint, sts);
-            &[
-                ("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile),
-                ("AWS_ROLE_ARN", Key::RoleArn),
-                ("AWS_ROLE_SESSION_NAME", Key::RoleSessionName),
-                ("AWS_ENDPOINT_URL_STS", Key::StsEndpoint),
-                (
-                    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-                    Key::ContainerCredentialsRelativeUri,
-                ),
-                (
-                    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-                    Key::ContainerCredentialsFullUri,
-                ),
-                (
-                    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-                    Key::ContainerAuthorizationTokenFile,
-                ),
-                ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Key::MetadataEndpoint),
-            ]
+            roles::amazon(settings, sts)?
         }
         [Some(name), _] | [_, Some(name)] => {
             let remedy = format!(
@@ -203,10 +210,8 @@ fn amazon(settings: &Settings<'_>) -> Result<Connection, ObjectError> {
             return Err(settings.missing(name, &remedy));
         }
     };
-    for (name, key) in variables {
-        if let Some(value) = settings.get(name) {
-            builder = builder.with_config(*key, value);
-        }
+    for (key, value) in credentials {
+        builder = builder.with_config(key, value);
     }
     for name in ["AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"] {
         if let Some(value) = settings.get(name) {
@@ -221,7 +226,7 @@ fn amazon(settings: &Settings<'_>) -> Result<Connection, ObjectError> {
     check_encryption(settings)?;
     let endpoint = amazon_url(settings.endpoint(), &region, settings.bucket);
     let builder = builder
-        .with_http_connector(settings.transport(&endpoint)?)
+        .with_http_connector(settings.transport(&endpoint, source)?)
         .with_retry(no_retries())
         .with_region(region)
         .with_bucket_name(settings.bucket)
@@ -296,8 +301,9 @@ fn google(settings: &Settings<'_>) -> Result<Connection, ObjectError> {
     }
     let endpoint =
         (settings.endpoint()).unwrap_or_else(|| "https://storage.googleapis.com".to_owned());
+    let bucket_url = format!("{endpoint}/{}", settings.bucket);
     let builder = builder
-        .with_http_connector(settings.transport(&endpoint)?)
+        .with_http_connector(settings.transport(&bucket_url, roles::google(settings))?)
         .with_retry(no_retries())
         .with_bucket_name(settings.bucket)
         .with_base_url(&endpoint)
@@ -315,24 +321,19 @@ fn azure(settings: &Settings<'_>) -> Result<Connection, ObjectError> {
     })?;
     let has = |name| settings.get(name).is_some();
     // With a named type, the library tries no other one.
-    let kind = if has("AZURE_STORAGE_KEY") {
-        "access_key"
+    let (kind, source) = if has("AZURE_STORAGE_KEY") {
+        ("access_key", Source::Plain)
     } else if has("AZURE_STORAGE_SAS_TOKEN") {
-        "sas_token"
+        ("sas_token", Source::Plain)
     } else if has("AZURE_CLIENT_SECRET") {
-        if let Some(name) = ["AZURE_CLIENT_ID", "AZURE_TENANT_ID"]
-            .into_iter()
-            .find(|it| !has(it))
-        {
-            return Err(settings.missing(name, "set it together with AZURE_CLIENT_SECRET"));
-        }
-        "client_secret"
+        settings.require_with(
+            "AZURE_CLIENT_SECRET",
+            &["AZURE_CLIENT_ID", "AZURE_TENANT_ID"],
+        )?;
+        ("client_secret", Source::Plain)
     } else {
         settings.require_role(AZURE.credentials)?;
-        match has("AZURE_FEDERATED_TOKEN_FILE") {
-            true => "workload_identity",
-            false => "managed_identity",
-        }
+        roles::azure(settings)?
     };
     let mut builder = MicrosoftAzureBuilder::new().with_credential_type(kind);
     for (name, key) in [
@@ -357,7 +358,10 @@ fn azure(settings: &Settings<'_>) -> Result<Connection, ObjectError> {
         account: account.clone(),
         key: AzureCredential::AccessKey(it),
     });
-    let transport = settings.transport(&endpoint)?.with_shared_key(key);
+    let bucket_url = format!("{endpoint}/{}", settings.bucket);
+    let transport = settings
+        .transport(&bucket_url, source)?
+        .with_shared_key(key);
     let service = builder
         .with_http_connector(transport.clone())
         .with_retry(no_retries())

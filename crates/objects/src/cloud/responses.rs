@@ -3,12 +3,13 @@
 use std::error::Error;
 
 use env::objects::{ErrorKind, ObjectError, Refusal};
-use reqwest::{Method, StatusCode, Url};
+use reqwest::{Method, StatusCode};
 
-use super::providers::Provider;
+use super::proof::Head;
 use super::refusals;
+use super::roles::Source;
 
-pub(super) const CREATE_BUCKET: &str = "check the name of the bucket, or create it";
+const CREATE_BUCKET: &str = "check the name of the bucket, or create it";
 const MESSAGE_CHARS_MAX: usize = 400;
 
 /// The codes after which another try can succeed, whatever their status. The last four report damage on the way.
@@ -21,6 +22,7 @@ const TRANSIENT: &[&str] = &[
     "RequestLimitExceeded",
     "OperationAborted",
     "InternalError",
+    "IDPCommunicationError",
     "BadDigest",
     "Md5Mismatch",
     "IncompleteBody",
@@ -40,17 +42,22 @@ const DETAILED: &[&str] = &[
 #[error("{error}")]
 pub(super) struct Failure {
     pub error: ObjectError,
-    status: Option<StatusCode>,
+    pub finding: Finding,
+}
+
+/// What a response shows besides its error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    Nothing,
+    /// The range starts behind the last byte of its object.
+    BeyondEnd,
+    /// The status reports success, but the response need not be the store's.
+    Unproven,
 }
 
 impl Failure {
     pub fn of(error: &object_store::Error) -> Option<&Failure> {
         std::iter::successors(error.source(), |&it| it.source()).find_map(|it| it.downcast_ref())
-    }
-
-    /// Whether a range starts behind the last byte of its object.
-    pub fn is_beyond_end(&self) -> bool {
-        self.status == Some(StatusCode::RANGE_NOT_SATISFIABLE)
     }
 }
 
@@ -58,19 +65,36 @@ impl From<ObjectError> for Failure {
     fn from(error: ObjectError) -> Failure {
         Failure {
             error,
-            status: None,
+            finding: Finding::Nothing,
         }
     }
 }
 
+/// A response that anything at the store's address could have sent. A proxy can get its route back, so another try can succeed.
+pub(super) fn foreign(head: Head<'_>, why: &str) -> ObjectError {
+    let message = format!("the endpoint does not answer as a bucket does: {why}");
+    let remedy = format!(
+        "check {}, and each proxy on the way to the bucket",
+        head.provider.address
+    );
+    ObjectError::new(ErrorKind::OutcomeUnknown, message).with_remedy(remedy)
+}
+
+pub(super) fn unproven(head: Head<'_>) -> Failure {
+    let why = format!(
+        "{} lacks the headers or the body of such a response",
+        head.status
+    );
+    Failure {
+        error: foreign(head, &why),
+        finding: Finding::Unproven,
+    }
+}
+
 /// Most elements of `body` are not shown, because they can repeat a token.
-pub(super) fn of_bucket(
-    provider: &Provider,
-    method: &Method,
-    status: StatusCode,
-    body: &str,
-) -> Failure {
-    let code = element(body, "Code");
+pub(super) fn of_bucket(head: Head<'_>, method: &Method, is_listing: bool, body: &str) -> Failure {
+    let (provider, status) = (head.provider, head.status);
+    let code = element(body, "Code").or_else(|| head.text("x-ms-error-code"));
     let is_in = |codes: &[&str]| code.is_some_and(|code| codes.contains(&code));
     let details = element(body, "Details").filter(|_| is_in(DETAILED));
     let parts = [code, element(body, "Message"), details]
@@ -107,28 +131,53 @@ pub(super) fn of_bucket(
             let remedy = format!("check {keys}, their rights, and the clock{other_cause}");
             refused(Refusal::Credentials, &remedy)
         }
-        // A proxy without a route to the bucket must not make its objects look lost.
-        (404, _) if is_web_page(body) => {
-            let what = format!("{why}: the answer is a web page, and not that of a bucket");
-            ObjectError::new(ErrorKind::Refused(Refusal::NoBucket), what)
-                .with_remedy(format!("check {}", provider.address))
+        // These requests need no existing object.
+        (404, _) if is_listing || (code.is_some() && method == Method::PUT) => refused(
+            Refusal::NoBucket,
+            // Cloudflare's dashboard shows an endpoint that ends with the name of the bucket.
+            &format!(
+                "{CREATE_BUCKET}; check {}, since an endpoint must not include that name",
+                provider.address
+            ),
+        ),
+        (404, _) if code == Some(provider.missing_object_code) => {
+            ObjectError::new(ErrorKind::NotFound, why.clone())
         }
-        (404, _) => ObjectError::new(ErrorKind::NotFound, why.clone()),
+        (416, _) if code == Some("InvalidRange") || head.has_request_id() => return beyond_end(),
+        // A proxy without a route to the bucket must not make its objects look lost or short.
+        (404 | 416, _) => foreign(head, &why),
         _ => refused(Refusal::Request, &format!("check {}", provider.address)),
     };
+    error.into()
+}
+
+pub(super) fn beyond_end() -> Failure {
+    let kind = ErrorKind::Refused(Refusal::Request);
     Failure {
-        error,
-        status: Some(status),
+        error: ObjectError::new(kind, "the range starts behind the end of the object"),
+        finding: Finding::BeyondEnd,
     }
 }
 
 /// A failed request for credentials. Its 404 says nothing about an object, and its body can have a token.
-pub(super) fn of_credentials(origin: &str, status: StatusCode) -> ObjectError {
-    let kind = match is_transient(status) {
+pub(super) fn of_credentials(
+    source: &Source,
+    origin: &str,
+    status: StatusCode,
+    body: &str,
+) -> ObjectError {
+    let code = element(body, "Code").filter(|it| it.bytes().all(|it| it.is_ascii_alphabetic()));
+    let is_updating =
+        matches!(source, Source::ManagedIdentity) && matches!(status.as_u16(), 404 | 410);
+    let may_pass = is_transient(status) || code.is_some_and(|it| TRANSIENT.contains(&it));
+    let kind = match is_updating || may_pass {
         true => ErrorKind::OutcomeUnknown,
         false => ErrorKind::Refused(Refusal::Credentials),
     };
-    ObjectError::new(kind, format!("{origin} gives no credentials: {status}"))
+    let why = code.map_or(status.to_string(), |it| {
+        printable(&format!("{status}: {it}"))
+    });
+    ObjectError::new(kind, format!("{origin} gives no credentials: {why}"))
         .with_remedy("check the role or the service account, and that this machine may use it")
 }
 
@@ -136,39 +185,8 @@ fn is_transient(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500 | 502..)
 }
 
-/// Whether a web server has answered in place of the service.
-pub(super) fn is_web_page(body: &str) -> bool {
-    let body = body.to_ascii_lowercase();
-    body.contains("<html") || body.contains("<!doctype html")
-}
-
-/// The outermost element of the response, if `url` asks for a listing.
-pub(super) fn listing_root(url: &Url) -> Option<&'static str> {
-    url.query_pairs()
-        .find_map(|(name, value)| match (&*name, &*value) {
-            ("list-type", "2") => Some("ListBucketResult"),
-            ("comp", "list") => Some("EnumerationResults"),
-            _ => None,
-        })
-}
-
-/// The library takes any XML for an empty listing, and a truncated listing without a token for the last page. Callers delete
-/// what a listing does not explain, so a part of one must never count as the whole.
-pub(super) fn check_listing(body: &str, root: &str) -> Result<(), &'static str> {
-    if !body.contains(&format!("</{root}>")) {
-        return Err("its answer is not a whole listing");
-    }
-    let has_token = element(body, "NextContinuationToken").is_some_and(|it| !it.is_empty());
-    match has_token || element(body, "IsTruncated").is_none_or(|it| it == "false") {
-        true => Ok(()),
-        false => Err(
-            "its listing is truncated and has no continuation token; the service must support ListObjectsV2",
-        ),
-    }
-}
-
 /// The text of the first XML element with this name. Those that are read here have no attributes and no children.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     (xml.split('<')).find_map(|it| it.strip_prefix(name)?.strip_prefix('>'))
 }
 

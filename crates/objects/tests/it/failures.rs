@@ -101,10 +101,11 @@ async fn a_delete_whose_response_was_lost_can_be_repeated() {
 #[tokio::test]
 async fn a_missing_bucket_is_not_a_missing_object() {
     let store = Server::start(mock::bucket()).store("s3://other", &[]);
-    let bare = Server::start(|_| respond(404, "")).store("s3://b", &[]);
+    let bare = Server::start(|_| mock::bare(404, "")).store("s3://b", &[]);
     for error in [
         store.delete(&["k".to_owned()]).await.unwrap_err(),
-        bare.put("k", "x".into()).await.unwrap_err(),
+        store.get("k", WHOLE).await.unwrap_err(),
+        store.put("k", "x".into()).await.unwrap_err(),
         bare.list("", None).await.unwrap_err(),
     ] {
         assert_eq!(error.kind, ErrorKind::Refused(Refusal::NoBucket));
@@ -125,16 +126,16 @@ async fn a_part_of_a_listing_is_not_the_whole() {
 }
 
 #[tokio::test]
-async fn a_response_needs_neither_a_length_nor_an_etag_but_must_be_whole() {
+async fn a_response_needs_no_length_but_must_be_whole() {
     let chunked = |body: &'static str| {
         let server = Server::start(move |_| mock::Response {
-            headers: "Transfer-Encoding: chunked\r\n".to_owned(),
+            headers: "Transfer-Encoding: chunked\r\nx-amz-request-id: 1\r\n".to_owned(),
             ..respond(200, body)
         });
         server.store("s3://b", &[])
     };
+    chunked("0\r\n\r\n").put("k", "x".into()).await.unwrap();
     let store = chunked("1\r\nx\r\n0\r\n\r\n");
-    store.put("k", "x".into()).await.unwrap();
     assert_eq!(store.get("k", WHOLE).await.unwrap(), "x");
     let error = chunked("1\r\nx\r\n").get("k", WHOLE).await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::OutcomeUnknown);

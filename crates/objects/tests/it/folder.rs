@@ -69,3 +69,30 @@ async fn a_link_to_a_missing_disk_is_not_a_missing_object_for_a_put() {
     assert!(error.to_string().contains("mounted"), "{error}");
     fs::remove_file(root).unwrap();
 }
+
+#[tokio::test]
+async fn a_folder_that_has_gone_has_lost_no_object_and_deletes_none() {
+    let root = root("gone");
+    let store = Folder::new(&root);
+    let kind = async || store.get("k", WHOLE).await.unwrap_err().kind;
+    assert_eq!(kind().await, ErrorKind::NotFound);
+    store.put("k", "x".into()).await.unwrap();
+    fs::remove_dir_all(&root).unwrap();
+    assert_eq!(kind().await, ErrorKind::OutcomeUnknown);
+    let error = store.delete(&["k".to_owned()]).await.unwrap_err();
+    assert!(error.to_string().contains("mounted"), "{error}");
+}
+
+#[tokio::test]
+async fn a_listing_leaves_out_files_whose_names_are_no_keys() {
+    let root = root("odd");
+    let store = Folder::new(&root);
+    store.put("k", "x".into()).await.unwrap();
+    fs::create_dir(root.join("lost+found")).unwrap();
+    for name in ["line\nbreak", "lost+found/1"] {
+        fs::write(root.join(name), "x").unwrap();
+    }
+    let listed = store.list("", None).await.unwrap().objects;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.key)), ["k"]);
+    fs::remove_dir_all(root).unwrap();
+}

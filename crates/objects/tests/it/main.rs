@@ -12,4 +12,6 @@ mod credentials;
 mod failures;
 mod folder;
 mod mock;
+mod proof;
 mod refusals;
+mod roles;

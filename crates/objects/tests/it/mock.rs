@@ -32,10 +32,21 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
+/// A store's response. It has the request ids of all three clouds.
 pub fn respond(status: u16, body: impl Into<Vec<u8>>) -> Response {
+    let headers = "ETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
+                   x-amz-request-id: 1\r\nx-guploader-uploadid: 1\r\nx-ms-request-id: 1\r\n";
+    Response {
+        headers: headers.to_owned(),
+        ..bare(status, body)
+    }
+}
+
+/// The response of a proxy or a web server.
+pub fn bare(status: u16, body: impl Into<Vec<u8>>) -> Response {
     Response {
         status,
-        headers: "ETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n".to_owned(),
+        headers: String::new(),
         body: body.into(),
     }
 }

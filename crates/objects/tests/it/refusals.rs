@@ -1,12 +1,10 @@
-//! Archived and locked objects, encryption keys, and web servers that answer in place of a bucket.
+//! Archived and locked objects, encryption keys, and redirects.
 
-use env::objects::ErrorKind::{NotFound, OutcomeUnknown, Refused};
+use env::objects::ErrorKind::{OutcomeUnknown, Refused};
 use env::objects::Refusal::{Archived, Credentials, Locked, NoBucket, Request};
 use env::objects::WHOLE;
 
 use crate::mock::{self, Response, Server, error, respond};
-
-const PAGE: &str = "<!DOCTYPE html><HTML>Welcome</HTML>";
 
 fn xml(code: &str, message: &str) -> String {
     format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>")
@@ -152,22 +150,6 @@ async fn a_denied_read_can_be_a_missing_object() {
     assert!(error.to_string().contains("s3:ListBucket"), "{error}");
 }
 
-#[tokio::test]
-async fn a_web_page_acknowledges_no_write() {
-    for url in ["s3://b", "gs://b", "az://b"] {
-        let store = Server::start(|_| respond(200, PAGE)).store(url, &[]);
-        for error in [
-            store.put("k", "x".into()).await.unwrap_err(),
-            store.delete(&["k".to_owned()]).await.unwrap_err(),
-        ] {
-            assert!(
-                error.message.contains("does not answer as a bucket"),
-                "{error}"
-            );
-        }
-    }
-}
-
 /// A client that follows this redirect turns the put into a get, which succeeds.
 #[tokio::test]
 async fn a_redirect_acknowledges_no_write() {
@@ -180,24 +162,4 @@ async fn a_redirect_acknowledges_no_write() {
     });
     let put = server.store("s3://b", &[]).put("k", "x".into()).await;
     assert_eq!(put.unwrap_err().kind, Refused(Request));
-}
-
-#[tokio::test]
-async fn only_a_bucket_can_say_that_an_object_is_missing() {
-    for (headers, body, kind) in [
-        ("", "", NotFound),
-        ("", PAGE, Refused(NoBucket)),
-        (
-            "Transfer-Encoding: chunked\r\n",
-            "7\r\n<Error>\r\n",
-            OutcomeUnknown,
-        ),
-    ] {
-        let server = Server::start(move |_| Response {
-            headers: headers.to_owned(),
-            ..respond(404, body)
-        });
-        let error = server.store("s3://b", &[]).get("k", WHOLE).await;
-        assert_eq!(error.unwrap_err().kind, kind, "{body}");
-    }
 }
