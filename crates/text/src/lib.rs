@@ -10,11 +10,12 @@
 //! No error quotes the text, because it can contain a password.
 //!
 //! [`properties`] and [`pattern`] read two notations of Java: properties files and regular expressions.
-//! [`prometheus`] writes metrics, and [`calendar`] serves all notations of dates.
+//! [`prometheus`] writes metrics, and [`calendar`] serves all notations of dates. [`escape`] keeps names as text.
 #![warn(missing_docs)]
 
 pub mod calendar;
 mod encoding;
+pub mod escape;
 pub mod pattern;
 pub mod prometheus;
 pub mod properties;
