@@ -10,6 +10,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use text::escape::printable_lines;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -207,18 +208,6 @@ static PLANTED: OnceLock<String> = OnceLock::new();
 
 pub(crate) fn planted() -> Option<&'static str> {
     PLANTED.get().map(String::as_str)
-}
-
-/// Text from a file must not control the terminal.
-pub(crate) fn escape_controls(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter.is_control() && !matches!(letter, '\n' | '\t') {
-            true => safe.extend(letter.escape_default()),
-            false => safe.push(letter),
-        }
-    }
-    safe
 }
 
 /// How the commands begin that reports suggest.
@@ -427,11 +416,11 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
     match result {
         Ok((text, code)) => {
             // If the pipe is closed, there is nobody to tell.
-            let _ = write!(io::stdout(), "{}", escape_controls(&text));
+            let _ = write!(io::stdout(), "{}", printable_lines(&text));
             code
         }
         Err(error) => {
-            let _ = writeln!(io::stderr(), "{}", escape_controls(&error.to_string()));
+            let _ = writeln!(io::stderr(), "{}", printable_lines(&error.to_string()));
             2
         }
     }
@@ -495,7 +484,7 @@ pub(crate) fn read_scenario(file: &Path) -> Result<Scenario, SimError> {
         let note = format!(
             "note: {name} was found with `ottla-sim --plant {bug}`, and that bug is off now"
         );
-        let _ = writeln!(io::stderr(), "{}", escape_controls(&note));
+        let _ = writeln!(io::stderr(), "{}", printable_lines(&note));
     }
     Scenario::from_toml(&text).map_err(|error| SimError::Scenario(file.to_path_buf(), error))
 }
@@ -565,7 +554,7 @@ fn shrink(args: &Shrink) -> Result<Done, SimError> {
     let shrunk = crate::shrink::shrink(&scenario, &failure, args.effort, &|| false);
     let mut failed = Failed::new(&scenario, &shrunk);
     let history = failed.save_explained(&shrunk.scenario, &args.to)?;
-    let _ = write!(io::stderr(), "{}", escape_controls(&history));
+    let _ = write!(io::stderr(), "{}", printable_lines(&history));
     Ok(Done::Shrink(Some(Box::new(failed))))
 }
 

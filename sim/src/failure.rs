@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cli::{SimError, escape_controls, planted, program};
+use crate::cli::{SimError, planted, program};
 use crate::faults::Target;
 use crate::oracles::{NO_PANIC, Violation, name_of};
 use crate::recording::plain;
@@ -73,7 +73,7 @@ impl Failed {
         if let Some(gain) = self.shrunk {
             let _ = writeln!(head, "Shrunk: {gain}.");
         }
-        let head = escape_controls(&head);
+        let head = text::escape::printable_lines(&head);
         let head: String = head.lines().map(|line| format!("# {line}\n")).collect();
         head + &scenario.to_toml()
     }

@@ -9,6 +9,7 @@ use env_tokio::TokioEnv;
 use metadata::configs::resolve::{broker_key_of_topic_key, family};
 use metadata::configs::{self, Scope};
 use protocol::Str;
+use text::escape::command;
 use types::ErrorCode;
 
 use crate::exit::{Exit, Failure};
@@ -107,7 +108,8 @@ pub fn suggestion<'a>(
     }
     let near = configs::suggest(scope, unknown)?;
     Some(format!(
-        "did you mean `{near}`? `ottla config explain {near}` describes it"
+        "did you mean `{near}`? {} describes it",
+        command!("ottla config explain {}", near)
     ))
 }
 
@@ -161,8 +163,8 @@ fn refused<'a>(
                     // Only the name with the finest unit can be changed at runtime.
                     Some((name, _)) if name != key => format!("use `{name}`"),
                     _ => format!(
-                        "`ottla config explain {key}` shows which values are valid, and whether it can be changed at \
-                         runtime"
+                        "{} shows which values are valid, and whether it can be changed at runtime",
+                        command!("ottla config explain {}", key)
                     ),
                 });
             }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::connect::Deadline;
 use crate::exit::{Exit, Failure, Tally};
-use crate::output::{self, Output, Row, tell};
+use crate::output::{self, Lines, Output, Row, tell};
 
 #[derive(Clone, Debug, Args)]
 pub struct Consent {
@@ -25,6 +25,7 @@ pub struct Consent {
 
 impl Consent {
     /// Whether to carry out the plan. Without `--yes` and `--dry-run` this shows the plan on stderr and asks.
+    /// Build the plan with [`output::lines!`], so that no name breaks a line.
     ///
     /// # Errors
     /// The answer was no, or there is no terminal to ask on.
@@ -36,7 +37,7 @@ impl Consent {
         if self.yes {
             return Ok(true);
         }
-        tell!("{}", plan.trim_end());
+        tell!("{}", Lines(plan.trim_end()));
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
             let text =
                 "nothing was changed: this needs confirmation, and there is no terminal to ask on";

@@ -7,7 +7,7 @@ use storage::StorageError;
 use types::ErrorCode;
 
 use crate::advice;
-use crate::output::tell;
+use crate::output::{Lines, lines, tell};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -85,6 +85,8 @@ pub struct Failure {
     pub message: String,
     /// What to do next.
     pub next: Option<String>,
+    /// Whether the line breaks in `message` are the program's own. Otherwise they are printed as `\n`.
+    pub has_lines: bool,
 }
 
 impl Failure {
@@ -93,6 +95,15 @@ impl Failure {
             exit,
             message: message.into(),
             next: None,
+            has_lines: false,
+        }
+    }
+
+    /// A failure whose message has several lines. Build it with [`lines!`].
+    pub fn lines(exit: Exit, message: impl Into<String>) -> Failure {
+        Failure {
+            has_lines: true,
+            ..Failure::new(exit, message)
         }
     }
 
@@ -171,9 +182,8 @@ impl Failure {
             Error::Invalid(_) => (Exit::Usage, None),
         };
         Failure {
-            exit,
-            message: format!("{what}: {error}"),
             next,
+            ..Failure::new(exit, format!("{what}: {error}"))
         }
     }
 }
@@ -202,15 +212,18 @@ impl Failure {
     /// The failure for any error. `what` says what was not possible.
     pub fn of(what: &str, error: anyhow::Error) -> Failure {
         let exit = of(&error).unwrap_or(Exit::Failed);
-        Failure::new(exit, format!("{what}: {error}"))
+        Failure::lines(exit, lines!("{what}: {error}"))
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)?;
+        match self.has_lines {
+            true => write!(f, "{}", Lines(&self.message))?,
+            false => f.write_str(&self.message)?,
+        }
         if let Some(next) = &self.next {
-            write!(f, "\nnext: {next}")?;
+            write!(f, "{}{next}", Lines("\nnext: "))?;
         }
         Ok(())
     }
@@ -244,7 +257,7 @@ pub fn of(error: &anyhow::Error) -> Option<Exit> {
 /// its own.
 pub fn configuration(error: anyhow::Error) -> anyhow::Error {
     match of(&error) {
-        Some(Exit::Failed) => Failure::usage(format!("{error:#}")).into(),
+        Some(Exit::Failed) => Failure::lines(Exit::Usage, lines!("{error:#}")).into(),
         _ => error,
     }
 }

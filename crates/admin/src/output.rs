@@ -3,6 +3,7 @@
 //! A result is a struct defined with `rows!`. The doc comment of a field is its description in the JSON schema; its
 //! heading, if it has one, is that of its column in tables.
 
+mod escaping;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,9 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
+pub use text::escape::{Lines, command, lines, printable};
+
+pub use self::escaping::{Escaping, stdout};
 
 /// The format of a result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -109,14 +113,15 @@ macro_rules! rows {
 }
 pub use rows;
 
-/// Prints a line on stderr. A command goes on if nobody reads it there (`2>&1 | head`).
+/// Prints a message on stderr, escaped by [`lines!`]. A command goes on if nobody reads it there (`2>&1 | head`).
 #[macro_export]
 macro_rules! tell {
-    ($($text:tt)*) => { $crate::output::tell_line(format_args!($($text)*)) };
+    ($($text:tt)*) => { $crate::output::tell_line(&$crate::output::lines!($($text)*)) };
 }
 pub use tell;
 
-pub fn tell_line(text: fmt::Arguments<'_>) {
+#[doc(hidden)]
+pub fn tell_line(text: &str) {
     let _ = crate::stderr::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
@@ -318,7 +323,7 @@ pub fn millis(span: Duration) -> f64 {
 
 /// Prints rows: as a table, a JSON array, or one JSON document per line.
 pub fn list<R: Row>(output: Output, rows: &[R]) -> Result<()> {
-    let mut out = BufWriter::new(io::stdout().lock());
+    let mut out = BufWriter::new(stdout(output));
     match output {
         Output::Table | Output::Wide | Output::Help => {
             out.write_all(table(output, rows).as_bytes())?;
@@ -346,11 +351,16 @@ pub fn outcome<R: Row>(output: Output, rows: &[R]) -> Result<()> {
 
 /// Names up to three of `all`.
 pub fn some(all: &[String]) -> String {
-    let named = all[..all.len().min(3)].join(", ");
+    let named = printable(&all[..all.len().min(3)].join(", "));
     match all.len() {
         0..=3 => named,
         more => format!("{named} and {} more", more - 3),
     }
+}
+
+/// Puts each item on an indented line of its own, behind a heading.
+pub fn indented(items: impl IntoIterator<Item: fmt::Display>) -> Lines<String> {
+    Lines(items.into_iter().map(|it| lines!("\n  {it}")).collect())
 }
 
 /// `1 record`, `2 records`.
@@ -362,9 +372,9 @@ pub fn counted(count: impl TryInto<u64> + Copy + fmt::Display, thing: &str) -> S
     format!("{count} {thing}{s}")
 }
 
-/// Prints one value: `text` for people, else a document.
+/// Prints one value: `text` for people, else a document. Build `text` with [`lines!`], so that no name breaks a line.
 pub fn value<T: Serialize>(output: Output, value: &T, text: &str) -> Result<()> {
-    let mut out = BufWriter::new(io::stdout().lock());
+    let mut out = BufWriter::new(stdout(output));
     match output {
         Output::Yaml => out.write_all(yaml::document(&serde_json::to_value(value)?).as_bytes())?,
         Output::Table | Output::Wide | Output::Help => {
@@ -439,18 +449,6 @@ fn pretty<T: Serialize>(out: &mut impl Write, value: &T) -> Result<()> {
 fn line<T: Serialize>(out: &mut impl Write, value: &T) -> io::Result<()> {
     serde_json::to_writer(&mut *out, value)?;
     out.write_all(b"\n")
-}
-
-/// Escapes control characters. Clients choose names, and must not write lines or steer the terminal with them.
-pub fn printable(text: &str) -> String {
-    let mut printable = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character.is_control() && character != '\t' {
-            true => printable.extend(character.escape_default()),
-            false => printable.push(character),
-        }
-    }
-    printable
 }
 
 /// A table. It is never cut off and has no colours, so that programs can read it, too.

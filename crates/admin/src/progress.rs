@@ -3,6 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use crate::output::printable;
+
 /// Counts records that are consumed or produced.
 #[derive(Debug)]
 pub struct Progress {
@@ -89,7 +91,7 @@ impl StatusLine {
             return;
         }
         self.next = now + self.interval;
-        let text = text();
+        let text = printable(&text());
         let mut err = io::stderr().lock();
         // Progress that cannot be printed is no reason to stop.
         let _ = if self.is_terminal {

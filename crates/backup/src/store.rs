@@ -81,9 +81,8 @@ impl Location {
             Some(Credentials::Role) => objects::Credentials::Role,
         };
         let bucket = objects::open(&self.location, credentials).map_err(|error| Failure {
-            exit: Exit::Usage,
-            message: error.message,
             next: error.remedy,
+            ..Failure::usage(error.message)
         })?;
         let policy = RetryPolicy {
             timeout: TIMEOUT,
@@ -158,9 +157,8 @@ impl Store {
             ErrorKind::Refused(_) => Exit::Failed,
         };
         let failure = Failure {
-            exit,
-            message: error.message,
             next: error.remedy,
+            ..Failure::new(exit, error.message)
         };
         anyhow::Error::new(failure).context(format!("cannot {verb} {self}/{key}"))
     }

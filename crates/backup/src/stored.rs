@@ -224,7 +224,9 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
         }
         ensure!(
             is_safe,
-            "nothing is deleted, because each backup that stays lacks a file\nnext: make a new backup first"
+            output::Lines(
+                "nothing is deleted, because each backup that stays lacks a file\nnext: make a new backup first"
+            )
         );
         let mut rows = Vec::new();
         for &id in &old {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use admin::exit::{Exit, Failure};
-use admin::output::tell;
+use admin::output::{command, tell};
 use anyhow::{Context as _, Result};
 use client::admin::{NewTopic, TopicRef};
 use client::{
@@ -83,7 +83,10 @@ pub(super) async fn clean_up(admin: &mut Admin<TokioEnv>, common: &Common, topic
     } else if common.topic.is_none() {
         let deleted = admin.delete_topics(&[TopicRef::Name(topic.clone())]).await;
         if let Err(error) = deleted.and_then(|all| all.into_iter().try_for_each(|it| it.1)) {
-            tell!("ottla: topic {topic} is left: {error}\nnext: ottla topic delete {topic}");
+            tell!(
+                "ottla: topic {topic} is left: {error}\nnext: {}",
+                command!("ottla topic delete {}", topic)
+            );
         }
     }
 }

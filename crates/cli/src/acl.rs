@@ -132,7 +132,11 @@ async fn check(admin: &mut Admin<TokioEnv>, args: &Check, output: Output) -> Res
     } else {
         ("refused", Exit::Failed)
     };
-    output::value(output, &decision, &format!("{word}: {}", decision.reason))?;
+    output::value(
+        output,
+        &decision,
+        &output::lines!("{word}: {}", decision.reason),
+    )?;
     Ok(exit)
 }
 

@@ -227,7 +227,7 @@ async fn dump_all(env: &TokioEnv, args: &Dump, output: Output) -> Result<Exit> {
         payloads: args.payloads,
         ..DumpOptions::default()
     };
-    let mut out = BufWriter::new(io::stdout().lock());
+    let mut out = BufWriter::new(output::stdout(output));
     let mut failed = None;
     let mut is_first = true;
     for file in &files {

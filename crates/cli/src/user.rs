@@ -131,7 +131,7 @@ pub fn run(args: &UserArgs, output: Output) -> Result<Exit> {
             Command::Delete { name, consent } => {
                 let hashes = existing(name)?;
                 if consent
-                    .to(&format!("the user {name} will be deleted"), deadline)
+                    .to(&output::lines!("the user {name} will be deleted"), deadline)
                     .await?
                 {
                     change(admin, name, hashes, None).await?;

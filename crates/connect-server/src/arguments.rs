@@ -122,6 +122,7 @@ impl Common {
             .with_default(level.min(Level::WARN));
         let lines = (tracing_subscriber::fmt::layer().with_target(false))
             .with_ansi(std::io::stderr().is_terminal())
+            .fmt_fields(admin::stderr::PrintableFields)
             .with_writer(admin::stderr::stderr);
         // A program that embeds the worker may have set its own subscriber.
         let _ = tracing_subscriber::registry()

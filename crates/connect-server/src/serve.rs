@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin::exit::{Exit, Failure};
+use admin::output::{Lines, lines};
 use anyhow::{Context as _, Result, anyhow};
 use client::table::TableError;
 use connect::{Body, Json, Response, Running, Worker, json};
@@ -58,7 +59,12 @@ async fn serve(env: &TokioEnv, worker: Worker<TokioEnv>, arguments: &Run) -> Res
     for path in &arguments.files {
         let file = ConnectorFile::read(path)?;
         let checked = worker.check(env, &options, &file.config).await;
-        checked.map_err(|it| Failure::usage(format!("{} is invalid:\n{it}", path.display())))?;
+        checked.map_err(|it| {
+            Failure::lines(
+                Exit::Usage,
+                lines!("{} is invalid:\n{}", path.display(), Lines(it.to_string())),
+            )
+        })?;
         files.push((path, file));
     }
     let group = options.group.clone();

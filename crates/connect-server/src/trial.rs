@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use admin::exit::{Exit, Failure};
-use admin::output::{printable, tell};
+use admin::output::{Lines, lines, printable, tell};
 use anyhow::Result;
 use connect::{TrialError, TrialLimits, TrialStep, Worker};
 use env_tokio::TokioEnv;
@@ -37,7 +37,8 @@ pub(crate) fn run(worker: Worker<TokioEnv>, arguments: &Try) -> Result<()> {
             .await;
         Ok(tried.map_err(|error| match error {
             TrialError::Invalid(it) => {
-                Failure::usage(format!("{} is invalid:\n{it}", arguments.file.display()))
+                let (file, mistakes) = (arguments.file.display(), Lines(it.to_string()));
+                Failure::lines(Exit::Usage, lines!("{file} is invalid:\n{mistakes}"))
             }
             TrialError::Failed(error) => Failure::new(Exit::Failed, error.message()),
         })?)
@@ -63,7 +64,7 @@ fn print(step: &TrialStep, is_first: bool) -> std::io::Result<()> {
     let outcome = match &step.outcome {
         Ok(Some(record)) => record.to_string(),
         Ok(None) => "dropped".to_owned(),
-        Err(error) => format!("failed: {}", printable(error)),
+        Err(error) => format!("failed: {error}"),
     };
-    writeln!(out, "  {:<20} {outcome}", step.stage)
+    writeln!(out, "  {:<20} {}", step.stage, printable(&outcome))
 }

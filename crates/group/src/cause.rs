@@ -30,8 +30,7 @@ impl Cause {
 }
 
 pub(crate) fn short(text: &str) -> Str {
-    let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
-    Str::from(text.replace(char::is_control, " "))
+    Str::from(&text[..text.floor_char_boundary(TEXT_BYTES_MAX)])
 }
 
 /// Adds the reason that a client gives (KIP-800).

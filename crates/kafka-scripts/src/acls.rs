@@ -11,7 +11,7 @@ use security::Principal;
 use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource, WILDCARD};
 
 use super::client::Nodes;
-use super::java::{constant, joined};
+use super::java::{constant, joined, on_lines};
 use super::{Script, say, usage};
 
 /// Add, list and remove ACLs.
@@ -235,7 +235,7 @@ impl Acls {
                     .filter(|acl| principal.is_none_or(|it| *it == acl.principal)),
             );
             for same in own.chunk_by(|a, b| Target::of(a) == Target::of(b)) {
-                let entries = joined(same.iter().map(|acl| Entry::of(acl)), "\n\t");
+                let entries = on_lines(same.iter().map(|acl| Entry::of(acl)), "\n\t");
                 say!(
                     "Current ACLs for resource `{}`:\n\t{entries}\n",
                     Target::of(same[0])
@@ -280,7 +280,7 @@ async fn add(admin: &mut Admin<TokioEnv>, plan: &BTreeMap<Target, BTreeSet<Entry
         if !new.is_empty() {
             say!(
                 "Adding ACLs for resource `{target}`: \n \t{}\n",
-                joined(new.iter().map(Entry::of), "\n\t")
+                on_lines(new.iter().map(Entry::of), "\n\t")
             );
             admin.create_acls(&new).await?;
         }
@@ -295,7 +295,7 @@ fn confirm(target: &Target, entries: &BTreeSet<Entry>) -> Result<bool> {
         }
         false => say!(
             "Are you sure you want to remove ACLs: \n \t{}\n from resource filter `{target}`? (y/n)",
-            joined(entries, "\n\t")
+            on_lines(entries, "\n\t")
         ),
     }
     let mut answer = String::new();

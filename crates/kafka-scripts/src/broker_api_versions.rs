@@ -30,6 +30,7 @@ impl Script for BrokerApiVersions {
                     Ok(connection) => apis(connection.versions()),
                     Err(error) => format!("ERROR: {}", message(&error)),
                 };
+                let apis = admin::output::Lines(apis);
                 let rack = node.rack.as_deref().unwrap_or("null");
                 say!(
                     "{}:{} (id: {} rack: {rack} isFenced: false) -> {apis}",

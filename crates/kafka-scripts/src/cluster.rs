@@ -110,6 +110,6 @@ fn list(nodes: &Nodes, with_fenced: bool) -> Result<()> {
         }));
     }
     columns.push(column(&rows, "ENDPOINT_TYPE", Fixed(15), |_| kind));
-    say!("{}", java::lines(&columns).join("\n"));
+    say!("{}", java::lines(&columns));
     Ok(())
 }

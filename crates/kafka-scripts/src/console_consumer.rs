@@ -1,12 +1,12 @@
 //! `kafka-console-consumer.sh`
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use admin::arguments::key_value;
 use admin::connect;
-use admin::output::tell;
+use admin::output::{self, Output, tell};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Parser;
@@ -259,7 +259,7 @@ impl ConsoleConsumer {
                 }
                 taken += 1;
             }
-            let mut out = io::stdout().lock();
+            let mut out = output::stdout(Output::Table);
             out.write_all(&text).and_then(|()| out.flush())?;
             *count += unprinted.drain(..taken).len() as u64;
             failure?;

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
 use admin::connect;
+use admin::output::{self, Output};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Parser;
@@ -57,7 +58,7 @@ impl Script for DumpLog {
             ..DumpOptions::default()
         };
         connect::run(None, async |env, _| {
-            let mut out = BufWriter::new(io::stdout().lock());
+            let mut out = BufWriter::new(output::stdout(Output::Table));
             for path in &self.files {
                 writeln!(out, "Dumping {}", path.display())?;
                 let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use admin::exit::Failure;
+use admin::output::{Lines, lines, printable};
 use anyhow::Result;
 use client::Error;
 use types::ErrorCode;
@@ -10,15 +11,15 @@ use types::ErrorCode;
 use super::say;
 
 /// The broker's message. Errors that Java has no text for say what to do next.
-pub(super) fn message(error: &Error) -> String {
-    match error {
-        Error::Server { message, .. } => message.clone(),
-        _ => Failure::client("asking the cluster", error).to_string(),
-    }
+pub(super) fn message(error: &Error) -> Lines<String> {
+    Lines(match error {
+        Error::Server { message, .. } => printable(message),
+        _ => lines!("{}", Failure::client("asking the cluster", error)),
+    })
 }
 
 /// The same behind the class of Java's exception.
-pub(super) fn exception(error: &Error) -> String {
+pub(super) fn exception(error: &Error) -> Lines<String> {
     let class = match error.code().unwrap_or(ErrorCode::REQUEST_TIMED_OUT) {
         ErrorCode::UNKNOWN_SERVER_ERROR => "UnknownServer".to_owned(),
         ErrorCode::REQUEST_TIMED_OUT => "Timeout".to_owned(),
@@ -30,10 +31,10 @@ pub(super) fn exception(error: &Error) -> String {
             words.map(capitalised).collect()
         }
     };
-    format!(
+    Lines(format!(
         "org.apache.kafka.common.errors.{class}Exception: {}",
         message(error)
-    )
+    ))
 }
 
 /// `Classic` for `classic` or `CLASSIC`.
@@ -78,6 +79,12 @@ pub(super) fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
+/// Joins items with a separator that breaks the line. The items cannot break it.
+pub(super) fn on_lines(items: impl IntoIterator<Item: Display>, separator: &str) -> Lines<String> {
+    let items = items.into_iter().map(|it| printable(&it.to_string()));
+    Lines(joined(items, separator))
+}
+
 pub(super) fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -103,12 +110,14 @@ pub(super) fn column<'a, R, T: Display>(
     (
         heading,
         width,
-        rows.iter().map(|row| cell(row).to_string()).collect(),
+        rows.iter()
+            .map(|row| printable(&cell(row).to_string()))
+            .collect(),
     )
 }
 
 /// The lines of a table, with a blank between the columns.
-pub(super) fn lines(columns: &[Column<'_>]) -> Vec<String> {
+pub(super) fn lines(columns: &[Column<'_>]) -> Lines<String> {
     let count = columns.first().map_or(0, |(_, _, cells)| cells.len());
     let mut lines = vec![Vec::new(); 1 + count];
     for (heading, width, cells) in columns {
@@ -126,7 +135,7 @@ pub(super) fn lines(columns: &[Column<'_>]) -> Vec<String> {
             line.push(format!("{cell:width$}"));
         }
     }
-    lines.iter().map(|cells| cells.join(" ")).collect()
+    on_lines(lines.iter().map(|cells| cells.join(" ")), "\n")
 }
 
 /// Prints the other kind of table: each cell is as wide as its column, and ends with a tab.

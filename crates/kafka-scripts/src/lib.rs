@@ -54,7 +54,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use admin::exit::{self, Exit, Failure};
-use admin::output::tell;
+use admin::output::{self, Lines, Output, lines, tell};
 use anyhow::Result;
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, Command, Parser};
@@ -167,23 +167,18 @@ fn ended_by(signal: Signal) -> anyhow::Error {
     }))
 }
 
-/// Prints a line on stdout. Returns from the function if that fails.
+/// Prints a line on stdout, escaped by [`lines!`]. Returns from the function if that fails.
 macro_rules! say {
     () => { say!("") };
-    ($($text:tt)+) => { $crate::print(&(format!($($text)+) + "\n"))? };
+    ($($text:tt)+) => { $crate::print(&(admin::output::lines!($($text)+) + "\n"))? };
 }
 use say;
 
+/// Prints the exact text, unless stdout is a terminal.
 fn print(text: &str) -> std::io::Result<()> {
-    use std::io::{IsTerminal as _, Write as _};
-    let mut out = std::io::stdout().lock();
-    if out.is_terminal() {
-        // Any client can choose the id of a group, and a terminal would obey its control characters.
-        let lines: Vec<_> = text.split('\n').map(admin::output::printable).collect();
-        out.write_all(lines.join("\n").as_bytes())?;
-    } else {
-        out.write_all(text.as_bytes())?;
-    }
+    use std::io::Write as _;
+    let mut out = output::stdout(Output::Table);
+    out.write_all(text.as_bytes())?;
     out.flush()
 }
 
@@ -205,7 +200,7 @@ fn main<S: Script>(name: &'static str, args: &[OsString], _: Ottla) -> ExitCode 
         return ExitCode::from(*code);
     }
     let refusal = error.downcast_ref::<::client::Error>();
-    let text = refusal.map_or_else(|| format!("{error:#}"), java::message);
+    let text = refusal.map_or_else(|| Lines(lines!("{error:#}")), java::message);
     match (exit::of(&error), S::FAILURE_PREFIX) {
         // The reader of the output has closed it.
         (None, _) => return ExitCode::SUCCESS,

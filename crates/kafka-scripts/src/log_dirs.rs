@@ -69,7 +69,7 @@ impl LogDirs {
         });
         let error = Error::check(dir.error_code, None)
             .err()
-            .map(|it| exception(&it));
+            .map(|it| exception(&it).0);
         let class = error.as_ref().and_then(|it| it.split(':').next());
         json!({ "partitions": Vec::from_iter(partitions), "error": class, "logDir": dir.log_dir.as_str() })
     }

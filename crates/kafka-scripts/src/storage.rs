@@ -228,7 +228,7 @@ fn info(config: &Path) -> Result<()> {
             say!(
                 "Found {}:\n  {}\n",
                 if items.len() == 1 { one } else { many },
-                items.join("\n  ")
+                crate::java::on_lines(items, "\n  ")
             );
         }
         Ok(())

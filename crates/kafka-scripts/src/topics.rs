@@ -12,7 +12,7 @@ use protocol::describe_topic_partitions_request::{Cursor, TopicRequest};
 use protocol::{ApiKey, DescribeTopicPartitionsRequest};
 
 use super::client::{Brokers, call};
-use super::java::joined;
+use super::java::{joined, on_lines};
 use super::{Script, say};
 
 /// The source of a setting that has its default.
@@ -98,7 +98,7 @@ impl Script for Topics {
             }
             let topics = self.find(admin).await?;
             if self.list {
-                say!("{}", joined(topics.iter().map(|it| &it.name), "\n"));
+                say!("{}", on_lines(topics.iter().map(|it| &it.name), "\n"));
             } else if topics.is_empty() {
                 self.miss()?;
             } else if self.describe {

@@ -6,15 +6,12 @@ use std::io::IsTerminal;
 use std::sync::{Arc, OnceLock};
 
 use admin::exit::Failure;
-use admin::output::printable;
-use admin::stderr::stderr;
+use admin::stderr::{PrintableFields, json_stderr, stderr};
 use anyhow::Result;
 use broker::program::LogLevels;
 use clap::ValueEnum;
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Registry, fmt, reload};
 
@@ -66,8 +63,10 @@ pub fn start(option: Option<&str>, default: &str, format: LogFormat) -> Result<(
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
     match format {
-        LogFormat::Text => filtered.with(lines.fmt_fields(Printable)).init(),
-        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
+        LogFormat::Text => filtered.with(lines.fmt_fields(PrintableFields)).init(),
+        LogFormat::Json => filtered
+            .with(lines.with_writer(json_stderr).json().flatten_event(true))
+            .init(),
     }
     LEVELS.get_or_init(|| Arc::new(Levels::new(handle, option.is_some())));
     Ok(())
@@ -112,17 +111,6 @@ fn parse(source: &str, text: &str) -> Result<Targets> {
     let parts = text.trim_end_matches([',', ' ']).split(',');
     let filter = parts.map(str::trim).try_fold(Targets::new(), add);
     Ok(filter.ok_or_else(|| Failure::usage(format!("{source}{text} is invalid")).next(HOW))?)
-}
-
-/// Keeps an event on one line, whatever the ids in it contain.
-struct Printable;
-
-impl<'a> FormatFields<'a> for Printable {
-    fn format_fields<R: RecordFields>(&self, mut out: Writer<'a>, fields: R) -> std::fmt::Result {
-        let mut text = String::new();
-        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        out.write_str(&printable(&text))
-    }
 }
 
 #[cfg(test)]

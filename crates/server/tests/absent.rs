@@ -49,7 +49,7 @@ fn a_new_disk_needs_no_command_and_a_lost_one_does() {
         rm -r second/*; up; grep -q log_dir_absent log; test ! -e second/meta.properties; down
         follow 'ottla format'
         up; wait_for has_no_leader b; wait_for grep -q log_missing log
-        follow 'ottla cluster partitions elect --unclean b' --yes
+        follow 'ottla cluster partitions elect b --unclean' --yes
         echo new | ottla produce b; test "$(ottla consume b -o :end)" = new; down
         "#,
     );

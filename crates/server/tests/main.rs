@@ -18,6 +18,7 @@ mod examples;
 mod flight;
 mod habits;
 mod http;
+mod names;
 mod offline;
 mod program;
 mod queues;

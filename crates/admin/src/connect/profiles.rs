@@ -12,6 +12,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use text::escape::command;
 
 use super::target::ClientFile;
 use crate::exit::{Exit, Failure};
@@ -88,7 +89,7 @@ impl Profiles {
         match self.path(name).exists() {
             true => Err(
                 Failure::new(Exit::Failed, format!("the profile {name} exists"))
-                    .next(format!("`ottla profile set {name} KEY=VALUE` changes it"))
+                    .next(command!("ottla profile set {} KEY=VALUE", name) + " changes it")
                     .into(),
             ),
             false => Ok(()),

@@ -14,7 +14,7 @@ use super::Selection;
 use super::share::SHARE;
 use super::show::committed;
 use crate::exit::{Exit, Failure, Tally};
-use crate::output::{counted, rows, tell};
+use crate::output::{command, counted, rows, tell};
 use crate::range::{self, Point};
 use crate::topic::{find, partitions_of};
 
@@ -65,7 +65,8 @@ pub fn has_members(group: &Str, count: usize, change: &str) -> Failure {
     let members = counted(count, "member");
     let text = format!("group {group} has {members}: {change} while it has none");
     Failure::new(Exit::Precondition, text).next(format!(
-        "stop its consumers; `ottla group describe {group}` lists them"
+        "stop its consumers; {} lists them",
+        command!("ottla group describe {}", group)
     ))
 }
 

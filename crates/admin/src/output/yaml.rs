@@ -3,6 +3,7 @@
 //! A string is quoted, as in JSON, unless every reader of YAML 1.1 and 1.2 takes it for a string without quotes.
 
 use serde_json::{Map, Value};
+use text::escape;
 
 pub(super) fn document(value: &Value) -> String {
     let mut out = String::new();
@@ -79,15 +80,8 @@ fn text(out: &mut String, text: &str) {
         out.push_str(text);
         return;
     }
-    for c in Value::from(text).to_string().chars() {
-        match c {
-            // Control characters, and line ends of YAML 1.1. JSON does not escape them.
-            '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' => {
-                out.push_str(&format!("\\u{:04x}", u32::from(c)));
-            }
-            c => out.push(c),
-        }
-    }
+    // YAML 1.1 has line ends that JSON does not escape.
+    out.push_str(&escape::json(&Value::from(text).to_string()));
 }
 
 fn is_plain(text: &str) -> bool {

@@ -1,5 +1,6 @@
 //! The stream for log lines and messages. A node writes to it through a queue, so that a slow reader does not stall the node.
 
+mod logs;
 mod queue;
 
 use std::io::Write;
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+pub use self::logs::{PrintableFields, json_stderr};
 use self::queue::Queue;
 use crate::output::tell;
 

@@ -172,7 +172,7 @@ async fn revoked_acls(
             "the cluster keeps ACLs that only earlier backups have:{}",
             lines.concat()
         );
-        Failure::new(Exit::Partial, what).next("remove them with `ottla acl delete`")
+        Failure::lines(Exit::Partial, what).next("remove them with `ottla acl delete`")
     }))
 }
 

@@ -11,7 +11,7 @@ use admin::cluster::health::{
 use admin::cluster::{MIN_ISR, STALE, if_answered};
 use admin::connect::{self, Connect};
 use admin::exit::{Exit, Failure};
-use admin::output::{self, Output, counted, some, tell};
+use admin::output::{self, Output, counted, lines, some, tell};
 use anyhow::Result;
 use clap::Args;
 use client::admin::Resource;
@@ -81,7 +81,7 @@ async fn watch(env: &TokioEnv, options: client::ClientOptions, output: Output) -
                 if shown.as_ref() != Some(&health) {
                     match output.is_text() {
                         true => output::value(output, &health, &text(&health))?,
-                        false => output::item(&mut std::io::stdout().lock(), output, &health)?,
+                        false => output::item(&mut output::stdout(output), output, &health)?,
                     }
                 }
                 shown = Some(health);
@@ -210,7 +210,8 @@ fn text(health: &Health) -> String {
         _ => format!("{}\n", health.status),
     };
     for finding in &health.findings {
-        text.push_str(&format!("* {}\n  next: {}\n", finding.what, finding.next));
+        text += &lines!("* {}\n", finding.what);
+        text += &lines!("  next: {}\n", finding.next);
         if finding.what == STALE {
             text.push_str("  `ottla doctor cluster` names the brokers that do not answer\n");
         }

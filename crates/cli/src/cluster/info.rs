@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin::exit::{Exit, Failure};
-use admin::output::{self, Output, rows, table};
+use admin::output::{self, Output, lines, rows, table};
 use anyhow::Result;
 use clap::Args;
 use client::Admin;
@@ -73,7 +73,7 @@ pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<E
 }
 
 fn text(info: &ClusterInfo, output: Output) -> String {
-    let mut text = format!(
+    let mut text = lines!(
         "cluster:     {}\n",
         info.cluster_id.as_deref().unwrap_or("unknown")
     );
@@ -83,7 +83,7 @@ fn text(info: &ClusterInfo, output: Output) -> String {
     text.push_str(&format!("topics:      {}\n", info.topics));
     for (i, (name, level)) in info.features.iter().enumerate() {
         let heading = if i == 0 { "features:" } else { "" };
-        text.push_str(&format!("{heading:<13}{name}={level}\n"));
+        text.push_str(&lines!("{heading:<13}{name}={level}\n"));
     }
     text.push('\n');
     text.push_str(&table(output, &info.brokers));

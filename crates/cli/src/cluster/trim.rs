@@ -5,7 +5,7 @@ use admin::cluster::health::{BROKEN, DEGRADED, Finding, Health, OK, RISK};
 use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure};
-use admin::output::{self, Output, counted, rows, tell};
+use admin::output::{self, Output, counted, lines, rows, tell};
 use admin::progress::bytes;
 use admin::when;
 use anyhow::Result;
@@ -86,7 +86,7 @@ pub(super) async fn run(
          offsets; share groups without members, with their progress; transactional ids; and producers.\n",
     );
     for Look { node, state, .. } in first.iter().filter(|it| it.state.used_bytes > 0) {
-        plan.push_str(&format!("  node {node}: {}\n", state.largest()));
+        plan.push_str(&lines!("  node {node}: {}\n", state.largest()));
     }
     if !args.consent.to(&plan, deadline).await? {
         output::list_as(output, &rows(&first, &first, true), &plan)?;

@@ -94,7 +94,7 @@ impl Filter {
                 "keys and values are text; for a field of a JSON value, write `.value | fromjson | .FIELD`"
             }
         };
-        Some(format!(
+        Some(admin::output::lines!(
             "the filter failed on {} and left them out; the first error: {first}\nnext: {next}",
             admin::output::counted(*count as usize, "record")
         ))

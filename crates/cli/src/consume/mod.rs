@@ -185,7 +185,7 @@ pub fn run(args: &Consume, output: Output) -> Result<Exit> {
         }
     };
     if let Some(warning) = sink.filter.as_ref().and_then(Filter::warning) {
-        tell!("ottla: {warning}");
+        tell!("ottla: {}", output::Lines(warning));
     }
     if let Some(warning) = sink.schemas.as_ref().and_then(Schemas::warning) {
         tell!("ottla: {warning}");
@@ -195,7 +195,7 @@ pub fn run(args: &Consume, output: Output) -> Result<Exit> {
 
 /// Prints records.
 struct Sink {
-    out: BufWriter<StdoutLock<'static>>,
+    out: BufWriter<output::Escaping<StdoutLock<'static>>>,
     pieces: Vec<Piece>,
     /// Whether the records of internal topics are decoded instead of printed as `pieces`.
     is_default_format: bool,
@@ -217,7 +217,7 @@ impl Sink {
         schemas: Option<Schemas>,
     ) -> Sink {
         Sink {
-            out: BufWriter::with_capacity(1 << 16, io::stdout().lock()),
+            out: BufWriter::with_capacity(1 << 16, output::stdout(output)),
             pieces,
             is_default_format: args.format.is_none(),
             output,

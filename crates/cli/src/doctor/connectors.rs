@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use admin::connect::target::Target;
-use admin::exit::Failure;
-use admin::output::counted;
+use admin::exit::{Exit, Failure};
+use admin::output::{command, counted, lines};
 use anyhow::Result;
 use clap::Args;
 use client::admin::Resource;
@@ -45,7 +45,7 @@ impl WorkerOptions {
             None if target.profile.is_some() => Ok(None),
             None => Workers::of_variables(),
         };
-        workers.map_err(|error| Failure::usage(format!("{error:#}")))
+        workers.map_err(|error| Failure::lines(Exit::Usage, lines!("{error:#}")))
     }
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn check(
             0 => checks.warn(
                 CHECK,
                 format!("no worker of {group} runs, so its connectors stand still"),
-                format!("`ottla-connect run --group {group}`"),
+                command!("ottla-connect run --group {}", group),
             ),
             count if checks.0.len() == findings_before => {
                 let more = workers.map_or("; `--connect-url URL` also checks the tasks", |_| "");
@@ -109,7 +109,7 @@ async fn check_topic(
         checks.fail(
             CHECK,
             format!("{name} has cleanup.policy={policy}, so retention would delete what the workers store"),
-            format!("`ottla config set --topic {name} cleanup.policy=compact`"),
+            command!("ottla config set --topic {} cleanup.policy=compact", name),
         );
     }
     Ok(())

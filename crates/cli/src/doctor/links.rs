@@ -1,6 +1,6 @@
 //! The part of `ottla doctor cluster` that looks at links.
 
-use admin::output::counted;
+use admin::output::{command, counted};
 use anyhow::Result;
 use client::Admin;
 use env_tokio::TokioEnv;
@@ -12,7 +12,7 @@ const CHECK: &str = "links";
 pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
     for link in admin::link::statuses(admin).await? {
         let (name, findings_before) = (&link.name, checks.0.len());
-        let next = format!("`ottla link status {name}` shows more");
+        let next = command!("ottla link status {}", name) + " shows more";
         for problem in &link.problems {
             checks.fail(CHECK, format!("{name}: {problem}"), &next);
         }

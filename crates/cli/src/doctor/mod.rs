@@ -12,7 +12,7 @@ mod links;
 mod schemas;
 
 use admin::exit::{Exit, Failure};
-use admin::output::{self, Output, rows};
+use admin::output::{self, Output, lines, rows};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
@@ -105,10 +105,14 @@ fn text(checks: &[Check]) -> String {
     let width = checks.iter().map(|it| it.check.len()).max().unwrap_or(0);
     let mut text = String::new();
     for it in checks {
-        let what = output::printable(&it.what);
-        text.push_str(&format!("{:7}  {:width$}  {what}\n", it.status, it.check));
+        text.push_str(&lines!(
+            "{:7}  {:width$}  {}\n",
+            it.status,
+            it.check,
+            it.what
+        ));
         if let Some(next) = &it.next {
-            text.push_str(&format!("{:7}  {:width$}  next: {next}\n", "", ""));
+            text.push_str(&lines!("{:7}  {:width$}  next: {next}\n", "", ""));
         }
     }
     text

@@ -13,7 +13,7 @@ use admin::group::change::{
 use admin::group::lag::uncommitted;
 use admin::group::share::SHARE;
 use admin::group::show::committed;
-use admin::output::{self, Output, counted, rows, tell};
+use admin::output::{self, Output, command, counted, lines, rows, tell};
 use admin::range::Point;
 use anyhow::Result;
 use clap::Args;
@@ -156,10 +156,8 @@ pub(super) async fn seek(
             );
         }
     }
-    let plan = format!(
-        "These offsets of group {group} will be set:\n{}",
-        output::table(Output::Table, &rows)
-    );
+    let plan = lines!("These offsets of group {group} will be set:\n")
+        + &output::table(Output::Table, &rows);
     if !args.consent.to(&plan, deadline).await? {
         output::list(output, &rows)?;
         return Ok(Exit::Ok);
@@ -211,7 +209,7 @@ pub(super) async fn delete(
                     tally.failed(&failure);
                     continue;
                 }
-                plan.push_str(&format!(
+                plan.push_str(&lines!(
                     "  {id}: {}, {}\n",
                     group.state,
                     counted(group.members.len(), "member")
@@ -283,13 +281,11 @@ pub(super) async fn delete_offsets(
     if rows.is_empty() {
         let text = format!("group {group} has no committed offsets for these partitions");
         return Err(Failure::new(Exit::NotFound, text)
-            .next(format!("`ottla group describe {group}` shows its offsets"))
+            .next(command!("ottla group describe {}", group) + " shows its offsets")
             .into());
     }
-    let plan = format!(
-        "These offsets of group {group} will be deleted:\n{}",
-        output::table(Output::Table, &rows)
-    );
+    let plan = lines!("These offsets of group {group} will be deleted:\n")
+        + &output::table(Output::Table, &rows);
     if !args.consent.to(&plan, deadline).await? {
         output::list(output, &rows)?;
         return Ok(Exit::Ok);

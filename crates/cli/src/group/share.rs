@@ -10,7 +10,7 @@ use admin::exit::{Exit, Failure, Tally};
 use admin::group::Selection;
 use admin::group::share::{DELAYED, RecordsInFlight, SHARE, in_flight, rows_of, unread};
 use admin::group::show::Member;
-use admin::output::{self, Output, rows, table, tell};
+use admin::output::{self, Output, command, lines, rows, table, tell};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::group::admin::GroupDescription;
@@ -163,7 +163,7 @@ pub(crate) fn require_share(group: &GroupDescription) -> Result<(), Failure> {
     let (id, group_type) = (&group.id, &group.group_type);
     let text = format!("group {id} is a {group_type} group, not a share group");
     Err(Failure::new(Exit::Precondition, text)
-        .next(format!("`ottla group describe {id}` shows it")))
+        .next(command!("ottla group describe {}", id) + " shows it"))
 }
 
 async fn find(admin: &mut Admin<TokioEnv>, id: &str) -> Result<GroupDescription, Failure> {
@@ -229,15 +229,15 @@ async fn describe_one(
 }
 
 fn text(group: &DescribedShareGroup, output: Output) -> String {
-    let mut text = format!(
+    let mut text = lines!(
         "group:    {}\nstate:    {}\nmembers:  {}\nlag:      {}\n",
-        output::printable(&group.group),
+        group.group,
         group.state,
         group.members.len(),
         group.lag
     );
     for warning in &group.warnings {
-        text.push_str(&format!("warning:  {}\n", output::printable(warning)));
+        text.push_str(&lines!("warning:  {warning}\n"));
     }
     let tables = [
         (!group.partitions.is_empty()).then(|| ("Partitions", table(output, &group.partitions))),
@@ -268,7 +268,7 @@ async fn release(
             "group {group} does not read these partitions of {}",
             unknown.topic
         );
-        let next = format!("`ottla group share describe {group}` shows its partitions");
+        let next = command!("ottla group share describe {}", group) + " shows its partitions";
         return Err(Failure::new(Exit::NotFound, text).next(next).into());
     }
     partitions.retain(|at| args.topic.is_empty() || args.topic.iter().any(|it| it.contains(at)));
@@ -294,10 +294,9 @@ async fn release(
         output::outcome(output, &rows)?;
         return Ok(tally.exit());
     }
-    let plan = format!(
-        "These records of group {group} will be released, and any such that are acquired meanwhile:\n{}",
-        table(Output::Table, &rows)
-    );
+    let plan = lines!(
+        "These records of group {group} will be released, and any such that are acquired meanwhile:\n"
+    ) + &table(Output::Table, &rows);
     if !args.consent.to(&plan, deadline).await? {
         output::list(output, &rows)?;
         return Ok(tally.exit());

@@ -4,7 +4,7 @@ use admin::completion;
 use admin::exit::{Exit, Failure, Tally};
 use admin::group::share::SHARE;
 use admin::group::show::{DescribedGroup, describe_one, uncommitted};
-use admin::output::{self, Output, table, tell};
+use admin::output::{self, Output, command, lines, table, tell};
 use admin::topic::nearest;
 use anyhow::Result;
 use clap::Args;
@@ -63,7 +63,7 @@ pub(super) async fn describe(
         if let count @ 1.. = uncommitted(admin, group).await {
             tell!(
                 "the lag of group {} leaves out {} without a committed offset; `ottla topic offsets` shows their records",
-                output::printable(&group.group),
+                group.group,
                 output::counted(count, "partition")
             );
         }
@@ -81,23 +81,23 @@ async fn did_you_mean(admin: &mut Admin<TokioEnv>, id: &str) -> Option<String> {
     let known = admin::group::list::groups(admin, &[], &[]).await.ok()?;
     let near = nearest(id, known.iter().map(|it| it.group.as_str()))?;
     Some(format!(
-        "did you mean `{}`? `ottla group list` shows all groups",
-        output::printable(near)
+        "did you mean {}? `ottla group list` shows all groups",
+        command!("{}", near)
     ))
 }
 
 fn text(group: &DescribedGroup, output: Output) -> String {
-    let mut text = format!(
+    let mut text = lines!(
         "group:        {}\ntype:         {}\nstate:        {}\n",
-        output::printable(&group.group),
+        group.group,
         group.group_type,
         group.state
     );
     if let Some(assignor) = &group.assignor {
-        text.push_str(&format!("assignor:     {}\n", output::printable(assignor)));
+        text.push_str(&lines!("assignor:     {assignor}\n"));
     }
     if let Some(cause) = &group.last_rebalance {
-        text.push_str(&format!("rebalanced:   {cause}\n"));
+        text.push_str(&lines!("rebalanced:   {cause}\n"));
     }
     if let Some(coordinator) = group.coordinator {
         text.push_str(&format!("coordinator:  {coordinator}\n"));

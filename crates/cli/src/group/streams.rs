@@ -8,7 +8,7 @@ use admin::connect::Deadline;
 use admin::exit::{Exit, Failure, Tally};
 use admin::group::change::has_members;
 use admin::group::share::SHARE;
-use admin::output::{self, Output, counted, rows, tell};
+use admin::output::{self, Lines, Output, counted, lines, rows, tell};
 use admin::topic::list;
 use anyhow::Result;
 use clap::Args;
@@ -81,10 +81,9 @@ pub(super) async fn reset(
     let group_row = has_group.then(|| row("group", &id));
     let topic_rows = topics.iter().map(|it| row("topic", &it.name));
     let planned: Vec<_> = group_row.clone().into_iter().chain(topic_rows).collect();
-    let plan = format!(
-        "Application {id} will lose its offsets and its state. These will be deleted:\n{}",
-        output::table(Output::Table, &planned)
-    );
+    let plan =
+        lines!("Application {id} will lose its offsets and its state. These will be deleted:\n")
+            + &output::table(Output::Table, &planned);
     if !args.consent.to(&plan, deadline).await? {
         output::list(output, &planned)?;
         return Ok(Exit::Ok);
@@ -106,7 +105,7 @@ pub(super) async fn reset(
     if tally.exit() != Exit::Ok {
         tell!("ottla: the reset is incomplete; repeat it before you start the application");
     } else if output.is_text() {
-        tell!("{AFTERWARDS}");
+        tell!("{}", Lines(AFTERWARDS));
     }
     Ok(tally.exit())
 }

@@ -6,7 +6,7 @@ use admin::arguments::key_value;
 use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
 use admin::link::Survey;
-use admin::output::{self, counted, rows, some, table, tell};
+use admin::output::{self, command, counted, lines, rows, some, table, tell};
 use anyhow::Result;
 use clap::Args;
 use metadata::links::{Action, Definition, ItemState};
@@ -201,7 +201,7 @@ pub(super) async fn create(session: &mut Session<'_>, args: &Create) -> Result<E
         notes: response.notes.iter().map(|it| it.to_string()).collect(),
         dry_run: args.dry_run,
     };
-    let notes = plan.notes.iter().map(|it| format!("note: {it}\n"));
+    let notes = plan.notes.iter().map(|it| lines!("note: {it}\n"));
     let text = table(session.output, &plan.topics) + &notes.collect::<String>();
     output::value(session.output, &plan, &text)?;
     if args.dry_run {
@@ -219,17 +219,17 @@ pub(super) async fn create(session: &mut Session<'_>, args: &Create) -> Result<E
     let (survey, has_all) = session.wait(SHOWN_WITHIN, has_all).await?;
     if has_all {
         tell!(
-            "the link copies {}; `ottla link status {}` shows how far it is",
+            "the link copies {}; {} shows how far it is",
             counted(plan.topics.len(), "topic"),
-            args.name
+            command!("ottla link status {}", args.name)
         );
         return Ok(Exit::Ok);
     }
     let warnings = survey.status(survey.link(&args.name)?).warnings;
     if warnings.is_empty() {
         tell!(
-            "the link is still creating topics; `ottla link status {}` shows how far it is",
-            args.name
+            "the link is still creating topics; {} shows how far it is",
+            command!("ottla link status {}", args.name)
         );
         return Ok(Exit::Ok);
     }
@@ -268,10 +268,7 @@ pub(super) async fn forward(session: &mut Session<'_>, args: &Forward) -> Result
     };
     if !session.wait(SHOWN_WITHIN, may_begin).await?.1 {
         let why = "the link has no recent offsets of the source's groups, so one of them could start here from nothing";
-        let next = format!(
-            "`ottla link status {} --wait` shows what it waits for",
-            args.name
-        );
+        let next = command!("ottla link status {} --wait", args.name) + " shows what it waits for";
         return Err(Failure::new(Exit::Precondition, why).next(next).into());
     }
     let setting = if args.off { "forward" } else { "forward=true" };
@@ -316,7 +313,7 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
         groups: held.map(|(name, _)| name.to_string()).collect(),
         dry_run: args.consent.dry_run,
     };
-    let mut plan = format!("link: {}\n", args.name);
+    let mut plan = lines!("link: {}\n", args.name);
     if !deleted.copies.is_empty() {
         plan += &format!("deleted with it: {}\n", some(&deleted.copies));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin::exit::Exit;
 use admin::link::{LinkStatus, Survey};
-use admin::output::{self, Cell as _, Output, printable, table};
+use admin::output::{self, Cell as _, Output, lines, table};
 use admin::progress::StatusLine;
 use anyhow::Result;
 use clap::Args;
@@ -53,7 +53,7 @@ pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<E
             let status = survey.status(link);
             let obstacle = obstacle(&status).cloned();
             let lag = format!("{} offsets to copy", status.lag.cell());
-            line.show(|| printable(obstacle.as_ref().unwrap_or(&lag)));
+            line.show(|| obstacle.as_ref().unwrap_or(&lag).clone());
             if obstacle.is_none() || obstacle != known.0 {
                 known = (obstacle, clock.mono());
             }
@@ -92,12 +92,14 @@ fn obstacle(status: &LinkStatus) -> Option<&String> {
 }
 
 fn text(output: Output, status: &LinkStatus) -> String {
-    let mut text = format!(
+    let mut text = lines!(
         "link {}: {}, from the cluster {}\n",
-        status.name, status.state, status.source_cluster
+        status.name,
+        status.state,
+        status.source_cluster
     );
     for (key, value) in &status.settings {
-        let _ = writeln!(text, "  {key}={}", printable(value));
+        text += &lines!("  {key}={value}\n");
     }
     let _ = write!(text, "\n{}", table(output, &status.topics));
     if !status.groups.is_empty() {
@@ -126,7 +128,7 @@ fn text(output: Output, status: &LinkStatus) -> String {
     for (kind, lines) in lines {
         lines
             .iter()
-            .for_each(|it| _ = write!(text, "\n{kind}: {}", printable(it)));
+            .for_each(|it| text += &lines!("\n{kind}: {it}"));
     }
     text
 }

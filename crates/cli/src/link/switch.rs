@@ -9,7 +9,7 @@ use admin::completion;
 use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
 use admin::link::{CURRENT_MS, LinkStatus, LinkedTopic, Survey};
-use admin::output::{self, printable, some, table, tell};
+use admin::output::{self, Lines, command, printable, some, table, tell};
 use anyhow::Result;
 use clap::Args;
 use metadata::links::{Action, FAILOVER_GAP, ItemState, Phase};
@@ -173,12 +173,10 @@ impl Topics {
                 .take(1)
                 .map(|it| format!(": {it}")),
         );
-        Err(
-            Failure::new(Exit::Unreachable, printable(&why)).next(format!(
-                "the cluster goes on; `ottla link status {}` shows how far it is",
-                self.name
-            )),
-        )
+        Err(Failure::new(Exit::Unreachable, why).next(format!(
+            "the cluster goes on; {} shows how far it is",
+            command!("ottla link status {}", self.name)
+        )))
     }
 }
 
@@ -261,7 +259,7 @@ pub(super) async fn failover(session: &mut Session<'_>, args: &Failover) -> Resu
             &format!("The offsets of groups are {age}, so their consumers can repeat records.\n");
     }
     if args.consent.dry_run || args.consent.yes {
-        tell!("{}", plan.trim_end());
+        tell!("{}", Lines(plan.trim_end()));
     }
     if !args.consent.to(&plan, session.deadline).await? {
         output::list_as(session.output, &status.topics, "")?;

@@ -140,7 +140,7 @@ impl Location {
             };
             let list: String = found.iter().map(each).collect();
             let what = format!("the bucket has the spaces of several clusters:{list}");
-            bail!(Failure::usage(what).next("choose one with `--space SPACE`"));
+            bail!(Failure::lines(Exit::Usage, what).next("choose one with `--space SPACE`"));
         }
         let Some(one) = found.pop() else {
             let what = match except {
@@ -204,12 +204,15 @@ fn check_one_history<'a>(
             Time(it.written_at.0).utc()
         )
     };
-    Err(Failure::usage(format!(
-        "two copies of a cluster's disks have written their metadata to the space {}:{}{}",
-        key::hex(newest.space),
-        each(newest),
-        each(other)
-    )))
+    Err(Failure::lines(
+        Exit::Usage,
+        format!(
+            "two copies of a cluster's disks have written their metadata to the space {}:{}{}",
+            key::hex(newest.space),
+            each(newest),
+            each(other)
+        ),
+    ))
 }
 
 /// The newest metadata that the cluster with this id has uploaded to the bucket of `settings`.

@@ -156,7 +156,7 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
     if !problems.is_empty() {
         tell!(
             "these records cannot be read, unless the node can rebuild their index from the chunks:\n{}",
-            table(Output::Table, &problems)
+            output::Lines(table(Output::Table, &problems))
         );
     }
     if !args.dry_run {

@@ -129,11 +129,13 @@ pub(super) async fn delete(
         |it| format!("version {it}"),
     );
     let plan = match permanent {
-        true => format!(
+        true => output::lines!(
             "{which} of {subject} will be deleted permanently; records that need them can no longer be decoded"
         ),
         false => {
-            format!("{which} of {subject} will be deleted; existing records can still be decoded")
+            output::lines!(
+                "{which} of {subject} will be deleted; existing records can still be decoded"
+            )
         }
     };
     if args.consent.to(&plan, deadline).await? {
@@ -144,7 +146,7 @@ pub(super) async fn delete(
             Err(error) => return Err(failure(&what, &error).into()),
         }
         if permanent {
-            let what = format!("{which} of {subject}: soft deleted, but not permanently");
+            let what = output::lines!("{which} of {subject}: soft deleted, but not permanently");
             versions = remove(registry, subject, only, true).await.doing(&what)?;
         }
     }

@@ -112,7 +112,7 @@ pub(super) async fn show(args: &Show, registry: &Registry, output: Output) -> Re
             .unwrap_or_default();
         tell!("{version}id {id}, {}", shown.format);
         for reference in &shown.references {
-            tell!("reference: {}", output::printable(reference));
+            tell!("reference: {reference}");
         }
     }
     output::value(output, &shown, &text)?;
@@ -128,13 +128,13 @@ pub(super) async fn check(args: &NewSchema, registry: &Registry, output: Output)
         && let Err(error) = registry.versions(&args.subject, false).await
         && error.is_not_found()
     {
-        let subject = output::printable(&args.subject);
+        let subject = &args.subject;
         tell!("note: {subject} has no versions, so the schema was compared with nothing");
     }
     let (text, exit) = match compatible {
         true => ("compatible".to_owned(), Exit::Ok),
         false => (
-            format!("incompatible:\n  {}", reasons.join("\n  ")),
+            format!("incompatible:{}", output::indented(&reasons)),
             Exit::Failed,
         ),
     };

@@ -5,13 +5,13 @@
 mod look;
 mod ranking;
 
-use std::io::{IsTerminal, stdout};
+use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
 use admin::connect::{self, Connect};
 use admin::exit::Exit;
 use admin::group::lag::Lag;
-use admin::output::{self, Output, Row, table, tell};
+use admin::output::{self, Output, Row, lines, table, tell};
 use anyhow::Result;
 use clap::Args;
 use client::Admin;
@@ -80,9 +80,9 @@ pub fn run(args: &Top, output: Output) -> Result<Exit> {
 
 fn print(output: Output, activity: &Activity, redraws: bool) -> Result<()> {
     if !output.is_text() {
-        return Ok(output::item(&mut stdout().lock(), output, activity)?);
+        return Ok(output::item(&mut output::stdout(output), output, activity)?);
     }
-    let mut text = String::from(if redraws { CLEAR_SCREEN } else { "" });
+    let mut text = String::new();
     text += &section(output, &activity.nodes, "there are no brokers");
     text += &section(output, &activity.partitions, "no partition has new records");
     text += &section(output, &activity.groups, "no group was found");
@@ -99,7 +99,10 @@ fn print(output: Output, activity: &Activity, redraws: bool) -> Result<()> {
         text += &format!("{}\n", Lag::LEGEND);
     }
     if let Some(missing) = &activity.missing {
-        text += &format!("incomplete: {}\n", output::printable(missing));
+        text += &lines!("incomplete: {missing}\n");
+    }
+    if redraws {
+        stdout().write_all(CLEAR_SCREEN.as_bytes())?;
     }
     output::value(output, activity, &text)
 }

@@ -234,7 +234,7 @@ fn text(topic: &Described, output: Output) -> String {
     }
     for (i, (key, value)) in topic.configs.iter().enumerate() {
         let name = if i == 0 { "configs:" } else { "" };
-        text.push_str(&format!(
+        text.push_str(&output::lines!(
             "{name:<14}{key}={}\n",
             value.as_deref().unwrap_or_default()
         ));

@@ -61,7 +61,8 @@ impl Display for Mistakes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, Mistake { setting, message }) in self.0.iter().enumerate() {
             let separator = if index == 0 { "" } else { "\n" };
-            write!(f, "{separator}{setting}: {message}")?;
+            let line = text::escape::printable(&format!("{setting}: {message}"));
+            write!(f, "{separator}{line}")?;
         }
         Ok(())
     }

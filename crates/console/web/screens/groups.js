@@ -22,6 +22,9 @@ export function lagColumn(rows, value, isPartial) {
   return { title: "Lag", kind: "number", value, show: (it) => html`${number(value(it))}${isPartial?.(it) && "+"}<${Meter} tone="warn" part=${value(it) / most} />` };
 }
 
+/** A name that a shell takes as one word, and that is no option. The name comes from the URL, so it can be anything. */
+const PLAIN_TOPIC = /^[\w.][\w.-]*$/;
+
 /** With `topic`, only the groups that read it, and their lag in it. */
 export function GroupTable({ query, topic }) {
   return html`<${Loaded} query=${query}>${(groups) => {
@@ -39,7 +42,7 @@ export function GroupTable({ query, topic }) {
       <${Table} label="Groups" filter=${rows.length > 0 && "Filter groups"} columns=${columns} rows=${rows} id=${(it) => it.group}
         href=${(it) => link(["groups", it.group])}
         empty=${html`<${Empty} icon="groups" title=${topic ? "No group has offsets in this topic" : "No groups yet"}>
-          A group appears when its first consumer starts: <code>ottla consume ${topic ?? "orders"} -g billing</code>
+          A group appears when its first consumer starts: <code>ottla consume ${PLAIN_TOPIC.test(topic ?? "") ? topic : "TOPIC"} -g billing</code>
         <//>`} />
       ${rows.some(isPartial) && html`<footer><span>${PARTIAL_LAG}</span></footer>`}
     <//>`;

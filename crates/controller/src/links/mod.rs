@@ -82,9 +82,14 @@ impl Controller {
                 Some(_) if seals => self.check_is_no_copy(&target.name)?,
                 Some(link) if link.definition.decides(key) => {
                     return Err(not_now(format!(
-                        "The link {0} decides {key} of this topic. Change it at the source, or for all \
-                         copies with `ottla link alter {0} --topic-config {key}=VALUE`.",
-                        link.name
+                        "The link {} decides {key} of this topic. Change it at the source, or for all \
+                         copies with {}.",
+                        link.name,
+                        text::escape::command!(
+                            "ottla link alter {} --topic-config {}=VALUE",
+                            link.name,
+                            key
+                        )
                     )));
                 }
                 _ if seals => records.extend(self.enable_links()?),

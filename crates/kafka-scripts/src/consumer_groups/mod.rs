@@ -152,7 +152,7 @@ impl ConsumerGroups {
         if self.state.is_some() {
             columns.push(column(&groups, "STATE", Fixed(20), |it| &it.group_state));
         }
-        say!("{}", java::lines(&columns).join("\n"));
+        say!("{}", java::lines(&columns));
         Ok(())
     }
 
@@ -288,6 +288,6 @@ fn is_missing(error: &Error) -> bool {
 }
 
 fn print_table(columns: &[java::Column<'_>]) -> Result<()> {
-    say!("\n{}", java::lines(columns).join("\n"));
+    say!("\n{}", java::lines(columns));
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use admin::text_file;
 use anyhow::Result;
 use client::TopicPartition;
+use text::escape::from_csv;
 
 use crate::usage;
 
@@ -29,6 +30,8 @@ fn parse(
     group: &str,
     is_only_group: bool,
 ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    // The text has `\n` for each line end, also inside a name.
+    let group = &group.replace("\r\n", "\n").replace('\r', "\n");
     let mut reader = csv::ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)
@@ -37,7 +40,15 @@ fn parse(
     let mut offsets = BTreeMap::new();
     for row in reader.records() {
         let row = row.map_err(|error| error.to_string())?;
+        // The position of a row is before the empty lines that precede it.
+        let start = row.position().map_or(0, |it| it.byte() as usize);
+        let rest = text[start..].trim_start_matches('\n');
         let mut fields = Vec::from_iter(row.iter().map(unpadded));
+        // Between quotes, white space belongs to the name: `"a "` is another group than `a`.
+        if rest.starts_with('"') && row.len() > 3 {
+            fields[0] = &row[0];
+        }
+        fields.iter_mut().for_each(|it| *it = from_csv(it));
         while fields.pop_if(|it| it.is_empty()).is_some() {}
         let names = fields.iter().rev().map(|it| it.to_lowercase());
         let is_header = fields.len() >= 3 && names.eq(HEADER.into_iter().rev().take(fields.len()));
@@ -45,9 +56,6 @@ fn parse(
             continue;
         }
         let wrong = |why: &str| {
-            // The position of a row is before the empty lines that precede it.
-            let start = row.position().map_or(0, |it| it.byte() as usize);
-            let rest = text[start..].trim_start_matches('\n');
             let number = 1 + text[..text.len() - rest.len()].matches('\n').count();
             let line = rest.lines().next().unwrap_or_default();
             format!("line {number}: `{line}` is not GROUP,TOPIC,PARTITION,OFFSET: {why}")
@@ -64,7 +72,12 @@ fn parse(
 
 /// Spreadsheets separate fields by semicolons where the comma is the decimal sign, or by tabs.
 fn delimiter(text: &str) -> u8 {
-    let first = text.trim_start().lines().next().unwrap_or_default();
+    let outside_quotes = String::from_iter(text.split('"').step_by(2));
+    let first = outside_quotes
+        .trim_start_matches(['\n', ' '])
+        .lines()
+        .next()
+        .unwrap_or_default();
     let separates = |sign: &u8| first.trim_end().bytes().filter(|it| it == sign).count() >= 2;
     b",;\t".iter().copied().find(separates).unwrap_or(b',')
 }

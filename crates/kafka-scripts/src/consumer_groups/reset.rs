@@ -12,6 +12,7 @@ use client::{
 };
 use env_tokio::TokioEnv;
 use jiff::{Span, SpanRelativeTo, Timestamp};
+use text::escape;
 use types::ErrorCode;
 
 use super::{ConsumerGroups, is_missing, offsets_file, print_table};
@@ -132,9 +133,10 @@ impl Reset {
             let group = if args.group.len() == 1 {
                 String::new()
             } else {
-                quoted(&group) + ","
+                escape::csv(&group) + ","
             };
-            say!("{group}{},{},{offset}", at.topic, at.partition);
+            let topic = escape::csv(&at.topic);
+            crate::print(&format!("{group}{topic},{},{offset}\n", at.partition))?;
         }
         say!();
         Ok(())
@@ -256,11 +258,4 @@ async fn look_up(
         offsets.extend(found?.offset.map(|offset| (at, offset.0)));
     }
     Ok(offsets)
-}
-
-fn quoted(field: &str) -> String {
-    match field.contains([',', '"', ' ']) {
-        true => format!("\"{}\"", field.replace('"', "\"\"")),
-        false => field.to_owned(),
-    }
 }

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use self::directories::Directories;
 use super::client::{Brokers, topic};
-use super::java::{joined, message, plural};
+use super::java::{joined, message, on_lines, plural};
 use super::{Ended, Script, plan, print, say};
 
 /// Move replicas between brokers and between their directories.
@@ -378,8 +378,8 @@ async fn reassign(
     let errors = results
         .iter()
         .filter_map(|(at, it)| Some(format!("{at}: {}", message(it.as_ref().err()?))));
-    let errors = joined(errors, "\n");
-    if errors.is_empty() {
+    let errors = on_lines(errors, "\n");
+    if errors.0.is_empty() {
         return Ok(());
     }
     say!("{heading}\n{errors}");

@@ -173,7 +173,7 @@ impl<'a> Agreement<'a> {
         let key = self.key;
         let set = |value: Option<&str>| {
             let value = meaning(key, value).unwrap_or_else(|| SAFE_MIN_ISR.to_string());
-            format!("`ottla config set --all-brokers {key}={value}`")
+            text::escape::command!("ottla config set --all-brokers {}={}", key, value)
         };
         let unset = format!("to use the files, run `ottla config unset --all-brokers {key}`");
         let restart = format!(

@@ -166,7 +166,7 @@ pub(super) fn run(
             );
             match output.is_text() {
                 true => output::value(output, &ready, &text),
-                false => Ok(output::item(&mut std::io::stdout().lock(), output, &ready)?),
+                false => Ok(output::item(&mut output::stdout(output), output, &ready)?),
             }
         };
         let end = cluster.supervise(signals, &Hangups::new(args), ready).await;

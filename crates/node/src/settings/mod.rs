@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 
 use admin::arguments::key_value;
 use admin::exit::{self, Failure};
+use admin::output::{Lines, indented, lines};
 use admin::settings_file::read_entries;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
@@ -264,10 +265,10 @@ impl Settings {
                     "correct the value; `ottla config explain KEY` shows which values are valid"
                 }
             };
-            bail!(
-                "invalid configuration:\n  {}\nnext: {next}",
-                errors.join("\n  ")
-            );
+            bail!(Lines(lines!(
+                "invalid configuration:{}\nnext: {next}",
+                indented(errors)
+            )));
         }
         warnings.extend(node_config::ignored_values(self));
         let without_effect = validate::without_effect(&settings);
@@ -282,19 +283,19 @@ impl Settings {
 
     /// Adds to an error in which lines of the files the keys are set that it names.
     pub(crate) fn locate(&self, error: anyhow::Error) -> anyhow::Error {
-        let text = format!("{error:#}");
+        let text = lines!("{error:#}");
         let (what, next) = text.split_at(text.find("\nnext: ").unwrap_or(text.len()));
         let words = what.split(|it: char| !it.is_alphanumeric() && !"._-".contains(it));
         let place = |key: &str| match self.origin(key)? {
             origin @ Origin::File(..) if !what.contains(&format!("(from {origin})")) => {
-                Some(format!("\n  {key} is set in {origin}"))
+                Some(lines!("\n  {key} is set in {origin}"))
             }
             _ => None,
         };
         let places: BTreeSet<_> = words.filter_map(place).collect();
         match exit::of(&error) {
             Some(exit) if !places.is_empty() => {
-                Failure::new(exit, format!("{what}{}{next}", String::from_iter(places))).into()
+                Failure::lines(exit, format!("{what}{}{next}", String::from_iter(places))).into()
             }
             _ => error,
         }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
 
+use admin::output::{Lines, lines};
 use admin::settings_file::read_file;
 use anyhow::{Context as _, Result, bail, ensure};
 use text::pattern::Pattern;
@@ -77,10 +78,10 @@ impl Provider {
             }
             Some("FileConfigProvider") => Provider::File(take("param.allowed.paths")),
             Some("DirectoryConfigProvider") => Provider::Directory(take("param.allowed.paths")),
-            _ => bail!(
+            _ => bail!(Lines(lines!(
                 "{KEY}.{name}.class={class}: Ottla loads no Java classes\n\
                  next: use {PACKAGE}FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider"
-            ),
+            ))),
         })
     }
 

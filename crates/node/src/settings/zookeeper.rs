@@ -1,5 +1,6 @@
 //! Brokers that expect to find each other through ZooKeeper. Without voters, each would found a cluster of its own.
 
+use admin::output::{Lines, lines};
 use anyhow::{Result, bail};
 use broker::BrokerConfig;
 
@@ -37,7 +38,9 @@ pub(crate) fn check(settings: &Settings, config: &BrokerConfig) -> Result<()> {
     if let Some((key, count)) = sign
         && !config.log_dir.join("meta.properties").exists()
     {
-        bail!("{what}, although {key}={count} points to several nodes\nnext: {next}");
+        bail!(Lines(lines!(
+            "{what}, although {key}={count} points to several nodes\nnext: {next}"
+        )));
     }
     tracing::warn!(target: "ottla::settings::zookeeper", event = "config_warning", "{what}; {next}");
     Ok(())

@@ -163,20 +163,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The link {{ $labels.link }} does not copy some partitions."
-          description: "Run `ottla link status {{ $labels.link }}`."
+          description: "Run `ottla link status {{ if match \"^-\" $labels.link }}-- {{ end }}{{ $labels.link }}`."
       - alert: LinkFallsBehind
         expr: max by (job, link) (ottla_link_behind_seconds > 60 or ottla_link_offsets_age_seconds > 300) or max by (job, link) (ottla_link_warnings) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The link {{ $labels.link }} lags, or cannot follow its source."
-          description: "Run `ottla link status {{ $labels.link }}`."
+          description: "Run `ottla link status {{ if match \"^-\" $labels.link }}-- {{ end }}{{ $labels.link }}`."
       - alert: RecordsAfterPromotion
         expr: ottla_link_left_offsets > 0
         labels: {severity: critical}
         annotations:
           summary: "The source of {{ $labels.link }} has taken records after a promotion."
-          description: "Run `ottla link status {{ $labels.link }}`."
+          description: "Run `ottla link status {{ if match \"^-\" $labels.link }}-- {{ end }}{{ $labels.link }}`."
       - alert: BucketFails
         expr: max by (job, instance) (ottla_objects_failing) == 1
         for: 2m

@@ -84,12 +84,12 @@ impl ClientState {
 /// Clients choose these texts, so they are escaped.
 impl fmt::Display for StateHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(principal) = self.principal.as_deref().map(str::escape_debug) else {
+        let Some(principal) = self.principal.as_deref().map(text::escape::printable) else {
             return f.write_str("all other clients");
         };
         match (
             &self.address,
-            self.client_id.as_deref().map(str::escape_debug),
+            self.client_id.as_deref().map(text::escape::printable),
         ) {
             (None, _) => write!(f, "{principal} at many addresses"),
             (Some(address), None) => write!(f, "{principal} at {address} with many client ids"),

@@ -83,8 +83,8 @@ impl<E: Env> Node<E> {
         } else {
             tracing::error!(target: LOGGER, event = "log_missing", topic, partition, %dir,
                 "the log of a partition is missing, and no other replica has it, so the partition is offline: bring \
-                 its directory or its disk back and restart the node, or accept the loss of its records with \
-                 `ottla cluster partitions elect --unclean {topic}`");
+                 its directory or its disk back and restart the node, or accept the loss of its records with {}",
+                text::escape::command!("ottla cluster partitions elect {} --unclean", topic));
         }
     }
 }

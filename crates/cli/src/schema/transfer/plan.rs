@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::exit::{Exit, Failure};
-use admin::output::{counted, printable, tell};
+use admin::output::{counted, indented, tell};
 use admin::schemas::Doing as _;
 use registry::schema::{Identity, Import, Likeness};
 use registry::service::{BODY_BYTES_MAX, check_setting, check_subject};
@@ -280,19 +280,17 @@ fn parse(ordered: Vec<&Entry>) -> Vec<(&Entry, Option<Identity>)> {
 }
 
 pub(super) fn note(text: String) {
-    tell!("note: {}", printable(&text));
+    tell!("note: {text}");
 }
 
 fn refuse(exit: Exit, problems: &[String], next: &str) -> Result<(), Failure> {
     if problems.is_empty() {
         return Ok(());
     }
-    let mut text = format!(
-        "nothing is copied, because of {}:",
-        counted(problems.len(), "problem")
+    let text = format!(
+        "nothing is copied, because of {}:{}",
+        counted(problems.len(), "problem"),
+        indented(problems.iter().take(LISTED_MAX))
     );
-    for problem in problems.iter().take(LISTED_MAX) {
-        text += &format!("\n  {}", printable(problem));
-    }
-    Err(Failure::new(exit, text).next(next))
+    Err(Failure::lines(exit, text).next(next))
 }

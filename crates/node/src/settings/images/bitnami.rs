@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use admin::output::{Lines, lines};
 use anyhow::{Context as _, Result, ensure};
 use security::Secret;
 
@@ -215,8 +216,10 @@ fn users(script: &mut Script<'_>) -> Result<()> {
         if (accepts_plain || !plain.is_empty()) && is_open(script, "PLAIN") {
             ensure!(
                 !accepted.is_empty(),
-                "the listener {name} has no users, because Ottla has no default password\n\
+                Lines(lines!(
+                    "the listener {name} has no users, because Ottla has no default password\n\
                  next: set {CLIENT_USERS} and KAFKA_CLIENT_PASSWORDS"
+                ))
             );
             let users = accepted.iter();
             plain.extend(users.map(|(user, password)| option(&format!("user_{user}"), password)));
@@ -242,8 +245,10 @@ fn has_jaas(script: &Script<'_>) -> Result<bool> {
     let file = mounted(script, "kafka_jaas.conf");
     ensure!(
         is_named || !file.exists(),
-        "{0} is mounted, but Ottla reads only the JAAS file that KAFKA_OPTS names\nnext: set KAFKA_OPTS={OPTION}={0}",
-        file.display()
+        Lines(lines!(
+            "{0} is mounted, but Ottla reads only the JAAS file that KAFKA_OPTS names\nnext: set KAFKA_OPTS={OPTION}={0}",
+            file.display()
+        ))
     );
     Ok(is_named || script.settings.get("sasl.jaas.config").is_some())
 }
@@ -262,9 +267,11 @@ fn clients(script: &mut Script<'_>) -> Result<Vec<User>> {
     }
     ensure!(
         users.len() == passwords.len(),
-        "{CLIENT_USERS} and KAFKA_CLIENT_PASSWORDS have {} and {} entries\nnext: give each user one password",
-        users.len(),
-        passwords.len()
+        Lines(lines!(
+            "{CLIENT_USERS} and KAFKA_CLIENT_PASSWORDS have {} and {} entries\nnext: give each user one password",
+            users.len(),
+            passwords.len()
+        ))
     );
     Ok(users.into_iter().zip(passwords).collect())
 }
@@ -272,10 +279,7 @@ fn clients(script: &mut Script<'_>) -> Result<Vec<User>> {
 fn node_user(script: &mut Script<'_>, login: &NodeLogin) -> Result<User> {
     let user = take(script, login.user)?.unwrap_or_else(|| login.default_user.to_owned());
     let password = take(script, login.password)?.with_context(|| {
-        format!(
-            "nodes cannot log in to each other, because Ottla has no default password\nnext: set {}",
-            login.password
-        )
+        Lines(lines!("nodes cannot log in to each other, because Ottla has no default password\nnext: set {}", login.password))
     })?;
     Ok((user, password))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+use admin::output::{Lines, command, indented};
 use anyhow::{Result, bail};
 use broker::BrokerConfig;
 use broker::config::{address, is_local_host};
@@ -90,16 +91,17 @@ pub(super) fn check(
             .is_ok_and(|it| it.permissions().mode() & 0o006 != 0)
         {
             findings.push(format!(
-                "every user of this machine can get at the secrets in {0}: run `chmod 600 {0}`",
-                path.display()
+                "every user of this machine can get at the secrets in {}: run {}",
+                path.display(),
+                command!("chmod 600 {}", path.display())
             ));
         }
     }
     if is_strict && !findings.is_empty() {
-        bail!(
-            "ottla.security.strict=true, and the node is not secure:\n  {}",
-            findings.join("\n  ")
-        );
+        let findings = indented(findings);
+        bail!(Lines(format!(
+            "ottla.security.strict=true, and the node is not secure:{findings}"
+        )));
     }
     for finding in findings {
         tracing::warn!(target: "ottla::settings::security::exposure", event = "config_warning", "{finding}");

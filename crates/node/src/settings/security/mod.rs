@@ -8,6 +8,7 @@ mod nodes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admin::output::{Lines, lines};
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use broker::{BrokerConfig, ListenerSecurity, SaslConfig};
 use metadata::configs::validate::base_name;
@@ -256,14 +257,16 @@ fn check_unread(settings: &Settings, properties: &Properties, config: &BrokerCon
             }
             _ => continue,
         };
-        errors += &format!("\n  {key} would have no effect: {why}");
+        errors += &lines!("\n  {key} would have no effect: {why}");
         if let Some(origin) = settings.origin(key) {
             errors += &format!(" (from {origin})");
         }
     }
     ensure!(
         errors.is_empty(),
-        "invalid configuration:{errors}\nnext: remove the key, or add what it needs; a node does not ignore a key that promises protection"
+        Lines(format!(
+            "invalid configuration:{errors}\nnext: remove the key, or add what it needs; a node does not ignore a key that promises protection"
+        ))
     );
     Ok(())
 }

@@ -1,7 +1,9 @@
 //! Tab completion. The script that `ottla completions` prints runs the program with the words typed so far. The program
 //! answers with commands and options from its command tree, and with names that it asks the cluster for.
 
-use std::cell::RefCell;
+mod typed;
+
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
@@ -15,7 +17,9 @@ use client::admin::{Resource, ResourceKind};
 use env_tokio::TokioEnv;
 use metadata::configs::{self, Scope};
 use protocol::Str;
+use text::escape::{self, Insertion};
 
+use self::typed::Typed;
 use crate::arguments::connection_options_after_command;
 use crate::connect;
 use crate::connect::profiles::{self, Profiles};
@@ -31,10 +35,16 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 thread_local! {
     /// The words typed so far: a completer is given only the one that it completes.
     static WORDS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    /// Whether a name that begins with a dash stays a name at the cursor: behind `--`, or in `--group=NAME`.
+    static TAKES_DASHES: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The script that makes a shell complete `ottla`.
 pub fn script(shell: &str) -> Result<Vec<u8>> {
+    // The library's script for bash expands `*` in candidates, and does not say whether a quote is open.
+    if shell == "bash" {
+        return Ok(include_bytes!("ottla.bash").to_vec());
+    }
     let shells = Shells::builtins();
     let shell = shells.completer(shell).context("an unknown shell")?;
     let mut script = Vec::new();
@@ -46,84 +56,115 @@ pub fn script(shell: &str) -> Result<Vec<u8>> {
 pub fn answer(tree: impl FnOnce() -> clap::Command, args: &[OsString]) -> Option<Result<Exit>> {
     let shell = std::env::var(VARIABLE).ok()?;
     let start = args.iter().position(|arg| arg == "--")? + 1;
-    Some(complete(tree(), args[start..].to_vec(), &shell))
+    Some(complete(tree(), &args[start..], &shell))
 }
 
-fn complete(mut tree: clap::Command, words: Vec<OsString>, shell: &str) -> Result<Exit> {
-    let variable = |name: &str| std::env::var(name).ok();
-    // Shells that give no index complete the last word.
-    let index = variable("_CLAP_COMPLETE_INDEX").and_then(|index| index.parse().ok());
-    let index: usize = index.unwrap_or(words.len().saturating_sub(1));
-    let (mut words, index, typed) = match shell {
-        "bash" => join_words(words, index),
-        _ => (words, index, 0),
+fn complete(mut tree: clap::Command, args: &[OsString], shell: &str) -> Result<Exit> {
+    let args = Vec::from_iter(args.iter().map(|it| it.to_string_lossy().into_owned()));
+    let request = match (shell, args.as_slice()) {
+        ("bash", [line, replaced]) => Request::of_bash(line, replaced),
+        ("bash", _) => None,
+        _ => Some(Request::of_words(args, shell)),
     };
-    if words.len() <= index {
-        words.push(OsString::new());
-    }
-    let is_empty = words[index].is_empty();
+    let Some(request) = request else {
+        return Ok(Exit::Ok);
+    };
+    let (before, current) = (
+        &request.words[..request.index],
+        &request.words[request.index],
+    );
+    let has_only_operands = before.iter().any(|word| word == "--");
+    TAKES_DASHES.set(has_only_operands || (current.starts_with("--") && current.contains('=')));
+    let words = request.words.iter().map(OsString::from).collect();
     let words = connection_options_after_command(words);
     let texts = words.iter().map(|word| word.to_string_lossy().into_owned());
     WORDS.set(texts.collect());
     let dir = std::env::current_dir().ok();
-    let mut candidates = engine::complete(&mut tree, words, index, dir.as_deref())?;
+    let mut candidates = engine::complete(&mut tree, words, request.index, dir.as_deref())?;
     let is_option = |candidate: &CompletionCandidate| {
         candidate.get_value().as_encoded_bytes().starts_with(b"-")
     };
     // Before anything is typed, names are what people look for. `-` and Tab shows the options.
-    if is_empty && !candidates.iter().all(is_option) {
+    if current.is_empty() && !has_only_operands && !candidates.iter().all(is_option) {
         candidates.retain(|candidate| !is_option(candidate));
     }
-    let separator = variable("_CLAP_IFS").unwrap_or_else(|| "\n".to_owned());
-    let lines: Vec<String> = candidates
-        .iter()
-        .map(|candidate| line(candidate, shell, typed))
-        .collect();
-    io::stdout()
-        .lock()
-        .write_all(lines.join(&separator).as_bytes())?;
+    let lines = candidates.iter().filter_map(|it| request.line(it, shell));
+    let text = Vec::from_iter(lines).join("\n");
+    io::stdout().lock().write_all(text.as_bytes())?;
     Ok(Exit::Ok)
 }
 
-/// A candidate as the shell's script reads it. `typed` is how much of the value bash takes for other words.
-fn line(candidate: &CompletionCandidate, shell: &str, typed: usize) -> String {
-    let value = candidate.get_value().to_string_lossy();
-    let help = candidate.get_help().map(ToString::to_string);
-    let help = help.as_deref().and_then(|help| help.lines().next());
-    match (shell, help) {
-        ("zsh", help) => {
-            let value = value.replace('\\', "\\\\").replace(':', "\\:");
-            help.map_or(value.clone(), |help| format!("{value}:{help}"))
-        }
-        ("fish" | "powershell", Some(help)) => format!("{value}\t{help}"),
-        _ => value.get(typed..).unwrap_or_default().to_owned(),
-    }
+/// What a shell wants completed.
+struct Request {
+    words: Vec<String>,
+    /// The word at the cursor.
+    index: usize,
+    /// The start of that word which the shell does not replace.
+    kept: String,
+    insertion: Insertion,
 }
 
-/// Bash splits words at `:` and `=`, so that `localhost:9092` arrives as three. This joins them again. Returns the
-/// words, the index of the one to complete, and how many bytes of that one bash takes for other words.
-fn join_words(words: Vec<OsString>, index: usize) -> (Vec<OsString>, usize, usize) {
-    let is_break = |word: &OsStr| word == ":" || word == "=";
-    let mut joined: Vec<OsString> = Vec::new();
-    let (mut new_index, mut typed) = (index, 0);
-    let mut glue = false;
-    for (i, word) in words.into_iter().enumerate() {
-        let breaks = is_break(&word) && i != index;
-        match joined.last_mut() {
-            Some(last) if (glue || breaks) && !last.is_empty() => {
-                if i == index {
-                    typed = last.len();
-                }
-                last.push(&word);
-            }
-            _ => joined.push(word),
+impl Request {
+    /// Bash replaces only what follows the last `:`, `=` or opening quote. That is `replaced`, the end of `line`.
+    fn of_bash(line: &str, replaced: &str) -> Option<Request> {
+        let kept = Typed::read(line.strip_suffix(replaced)?);
+        let typed = Typed::read(line);
+        let index = typed.finished.len();
+        (kept.finished.len() == index).then(|| Request {
+            words: [typed.finished, vec![typed.current]].concat(),
+            index,
+            kept: kept.current,
+            insertion: match kept.quote {
+                Some(_) => Insertion::BashInQuotes,
+                None => Insertion::Bash,
+            },
+        })
+    }
+
+    fn of_words(mut words: Vec<String>, shell: &str) -> Request {
+        // Shells that give no index complete the last word.
+        let index = std::env::var("_CLAP_COMPLETE_INDEX").ok();
+        let index = index.and_then(|index| index.parse().ok());
+        let index: usize = index.unwrap_or(words.len().saturating_sub(1));
+        words.resize(words.len().max(index + 1), String::new());
+        // These shells leave the quotes in some words.
+        let quoted = match shell {
+            "zsh" => 0..words.len(),
+            "fish" => index..index + 1,
+            _ => 0..0,
+        };
+        for word in &mut words[quoted] {
+            *word = Typed::read(word).current;
         }
-        glue = breaks;
-        if i == index {
-            new_index = joined.len() - 1;
+        Request {
+            words,
+            index,
+            kept: String::new(),
+            insertion: match shell {
+                "powershell" => Insertion::PowerShell,
+                _ => Insertion::QuotedByShell,
+            },
         }
     }
-    (joined, new_index, typed)
+
+    /// A candidate as the shell's script reads it. `None` if it is not offered.
+    fn line(&self, candidate: &CompletionCandidate, shell: &str) -> Option<String> {
+        let value = candidate
+            .get_value()
+            .to_str()?
+            .strip_prefix(self.kept.as_str())?;
+        let value = escape::completion(value, self.insertion)?;
+        let help = candidate.get_help().map(ToString::to_string);
+        let help = help.as_deref().and_then(|help| help.lines().next());
+        Some(match (shell, help) {
+            ("zsh", help) => {
+                let value = value.replace('\\', "\\\\").replace(':', "\\:");
+                help.map_or(value.clone(), |help| format!("{value}:{help}"))
+            }
+            ("fish" | "powershell", Some(help)) => format!("{value}\t{help}"),
+            _ => value,
+        })
+    }
 }
 
 /// The value of an option among the words typed so far.
@@ -173,6 +214,7 @@ fn matching(names: impl IntoIterator<Item = String>, current: &OsStr) -> Vec<Com
     let names = names.into_iter();
     names
         .filter(|name| name.starts_with(&*current))
+        .filter(|name| !name.starts_with('-') || TAKES_DASHES.get())
         .map(CompletionCandidate::new)
         .collect()
 }
@@ -263,34 +305,4 @@ fn resource() -> (Resource, Scope) {
     }
     let topic = option(&["--topic", "alter"]).unwrap_or_default();
     (Resource::topic(topic.as_str()), Scope::Topic)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn words_that_bash_has_split_are_joined() {
-        let joined = |words: &[&str], index: usize| {
-            let words = words.iter().map(OsString::from).collect();
-            let (words, index, typed) = join_words(words, index);
-            let words: Vec<String> = words
-                .into_iter()
-                .map(|word| word.into_string().unwrap())
-                .collect();
-            (words.join(" "), index, typed)
-        };
-        assert_eq!(
-            joined(&["ottla", "-b", "h", ":", "1", "topic", "li"], 6),
-            ("ottla -b h:1 topic li".to_owned(), 4, 0)
-        );
-        assert_eq!(
-            joined(&["ottla", "topic", "--output", "=", "js"], 4),
-            ("ottla topic --output=js".to_owned(), 2, 9)
-        );
-        assert_eq!(
-            joined(&["ottla", "x", ""], 2),
-            ("ottla x ".to_owned(), 2, 0)
-        );
-    }
 }
