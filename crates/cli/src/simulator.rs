@@ -349,7 +349,7 @@ fn failure(error: SimError) -> anyhow::Error {
         SimError::File(path, error) => Err::<(), _>(error)
             .with_context(|| path.display().to_string())
             .expect_err("it is an error"),
-        SimError::Scenario(..) => Failure::usage(text)
+        SimError::Scenario(..) => Failure::lines(Exit::Usage, text)
             .next("`ottla sim draw --seed 1` prints a valid scenario")
             .into(),
         SimError::Recording(..)
@@ -360,6 +360,6 @@ fn failure(error: SimError) -> anyhow::Error {
         SimError::NotBuiltIn => Failure::new(Exit::Precondition, text)
             .next("build `ottla-sim` with `--features mutants`")
             .into(),
-        SimError::Meta(_) => Failure::new(Exit::Failed, text).into(),
+        SimError::Meta(_) => Failure::lines(Exit::Failed, text).into(),
     }
 }

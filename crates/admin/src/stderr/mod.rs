@@ -11,7 +11,7 @@ use anyhow::Result;
 
 pub use self::logs::{PrintableFields, json_stderr};
 use self::queue::Queue;
-use crate::output::tell;
+use crate::output::{Lines, tell};
 
 /// Only a node has one. Other commands wait for their reader.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
@@ -37,7 +37,7 @@ pub fn use_a_queue() -> Result<()> {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| match queue.is_empty() {
         true => usual(panic),
-        false => tell!("{panic}"),
+        false => tell!("{}", Lines(panic.to_string())),
     }));
     Ok(())
 }

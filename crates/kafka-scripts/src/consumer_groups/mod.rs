@@ -7,6 +7,7 @@ mod reset;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::output::Lines;
 use anyhow::Result;
 use clap::{ArgGroup, Parser};
 use client::group::admin::ListedGroup;
@@ -91,7 +92,7 @@ impl Script for ConsumerGroups {
         // Kafka's script ends with 0 if the cluster refuses something. It does so even if there is no cluster; we do not.
         match error.downcast_ref() {
             Some(refusal @ Error::Server { .. }) => {
-                let prefix = Self::FAILURE_PREFIX.unwrap_or_default();
+                let prefix = Lines(Self::FAILURE_PREFIX.unwrap_or_default());
                 say!("{prefix}{}", java::exception(refusal));
                 Ok(())
             }

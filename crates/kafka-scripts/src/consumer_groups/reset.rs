@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use admin::output::tell;
+use admin::output::{Lines, tell};
 use admin::when;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
@@ -187,7 +187,7 @@ impl Reset {
             )));
         }
         if !missing.is_empty() {
-            let prefix = ConsumerGroups::FAILURE_PREFIX.unwrap_or_default();
+            let prefix = Lines(ConsumerGroups::FAILURE_PREFIX.unwrap_or_default());
             say!(
                 "{prefix}The partitions \"{}\" do not exist",
                 joined(missing, ",")
