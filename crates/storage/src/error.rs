@@ -35,7 +35,7 @@ impl StorageError {
     /// Whether the disk is full, so that a later try can succeed.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        matches!(self, StorageError::Io { source, .. } if crate::write::job::is_full(source))
+        matches!(self, StorageError::Io { source, .. } if crate::write::failure::is_full(source))
     }
 
     /// Whether nothing was tried, because the rest of a full disk is kept for deletions.
@@ -51,7 +51,7 @@ impl StorageError {
     /// Whether the process lacks file descriptors or memory, so that a later try can succeed.
     #[must_use]
     pub fn is_starved(&self) -> bool {
-        matches!(self, StorageError::Io { source, .. } if crate::write::job::is_starved(source))
+        matches!(self, StorageError::Io { source, .. } if crate::write::failure::is_starved(source))
     }
 
     /// For `map_err`: an I/O error at `path`.

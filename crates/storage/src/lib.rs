@@ -57,7 +57,8 @@ pub use read::{ReadPlan, ReadResult, Rest};
 pub use recovery::Recovered;
 pub use upkeep::clock_jumps::ClockJumps;
 pub use upkeep::retention::Retained;
-pub use write::job::{JobDone, JobError, JobOutcome};
+pub use write::failure::JobError;
+pub use write::job::{JobDone, JobOutcome};
 pub use write::schedule::Goal;
 pub use write::sync::SyncDone;
 

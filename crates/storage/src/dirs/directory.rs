@@ -20,7 +20,7 @@ use crate::error::StorageError;
 use crate::format::names;
 use crate::format::{bad_sectors, files};
 use crate::write::deferred::Deferred;
-use crate::write::job::Failure;
+use crate::write::failure::Failure;
 use crate::write::journal::{Journal, User};
 
 /// Encoding or decoding a file of this size takes about a millisecond.

@@ -14,7 +14,7 @@ use crate::error::StorageError;
 use crate::format::bad_sectors;
 use crate::format::names;
 use crate::format::state::StateFile;
-use crate::recovery::open::read_metadata;
+use crate::recovery::listing::read_metadata;
 
 /// So many topic ids are read at a time. A starting node opens no log before it has them all.
 const READS_MAX: usize = 16;

@@ -29,7 +29,8 @@ use crate::dirs::placement::{DataDir, Placement};
 use crate::error::StorageError;
 use crate::format::names;
 use crate::log::Log;
-use crate::recovery::open::{Recovered, read_metadata};
+use crate::recovery::listing::read_metadata;
+use crate::recovery::open::Recovered;
 use crate::upkeep::clock_jumps::ClockJumps;
 use crate::write::journal::{Journal, Sample, User};
 

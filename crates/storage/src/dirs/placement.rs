@@ -20,7 +20,7 @@ use crate::dirs::logs::Logs;
 use crate::dirs::pulse::Pulse;
 use crate::dirs::space::{Pressure, Space};
 use crate::error::StorageError;
-use crate::recovery::open::read_metadata;
+use crate::recovery::listing::read_metadata;
 use crate::write::journal::OwnDisk;
 
 /// One entry of `log.dirs`.

@@ -28,7 +28,7 @@ use types::mutant;
 use crate::dirs::space::Pressure;
 use crate::dirs::spare_inodes::SpareInodes;
 use crate::format::files;
-use crate::write::job::is_full;
+use crate::write::failure::is_full;
 
 pub const FILE: &str = "disk-reserve";
 const LOGGER: &str = "ottla_storage::reserve";

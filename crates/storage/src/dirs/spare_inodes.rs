@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use env::{Disk, OpenOptions};
 
 use crate::format::files;
-use crate::write::job::is_full;
+use crate::write::failure::is_full;
 
 pub const FOLDER: &str = "spare-inodes";
 /// Closing a segment needs fewer than this at a time.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use env::{Disk, File, OpenMode};
 
 use crate::format::{files, names};
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 
 const BLOCK: usize = OpenMode::ALIGNMENT;
 /// Zeros would look like a sector that was never written.

@@ -26,7 +26,8 @@ use crate::log::{Health, Log};
 use crate::recovery::expectation::Expectation;
 use crate::recovery::scan::{Scanned, scan_from};
 use crate::segment::forward_reader::ForwardReader;
-use crate::write::job::{Failure, replace};
+use crate::write::failure::Failure;
+use crate::write::job::replace;
 use crate::write::tail::{BLOCK, Place};
 
 const MAGIC: u32 = 0x4f54_4332; // "OTC2"

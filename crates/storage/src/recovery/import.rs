@@ -16,7 +16,7 @@ use crate::format::proof::Waypoint;
 use crate::format::state::{FaultyRange, Mark};
 use crate::log::Log;
 use crate::recovery::expectation::{Expectation, Trust};
-use crate::recovery::open::{Listing, list};
+use crate::recovery::listing::{Listing, list};
 use crate::recovery::scan::damage;
 use crate::upkeep::compaction::Compacted;
 use crate::upkeep::snapshots::Snapshots;

@@ -3,6 +3,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `open` | the steps that create and open a log, and why a second crash does no harm |
+//! | `listing` | the files of a log, and its topic id |
 //! | `expectation` | what the other files say about a segment before it is read |
 //! | `scan` | reads a segment, and decides which batches belong to the log |
 //! | [`torn_tail`] | tells a torn write from damage |
@@ -12,6 +13,8 @@
 //! | `close` | closes a log, so that the next start scans nothing |
 
 pub(crate) mod open;
+
+pub(crate) mod listing;
 
 pub(crate) mod expectation;
 mod flipped_bit;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, EntryKind, File, IoClass, OpenOptions, SyncKind, Wall};
+use env::{Disk, File, IoClass, OpenOptions, SyncKind, Wall};
 use partition::{EpochCache, LogState};
 use records::BatchHeader;
 use records::layout;
@@ -31,11 +31,12 @@ use crate::format::epoch_note::EpochNote;
 use crate::format::epochs;
 use crate::format::index::{IndexBuilder, SegmentIndex};
 use crate::format::log_start::LogStart;
-use crate::format::names::{self, parse_segment_file, segment_file};
+use crate::format::names::{self, segment_file};
 use crate::format::state::{CleanMarker, FaultyRange, Mark, StateFile};
 use crate::format::{bad_sectors, files};
 use crate::log::{Health, Log};
 use crate::recovery::expectation::{Expectation, Trust};
+use crate::recovery::listing::{Listing, list, read_metadata};
 use crate::recovery::producer_recovery::lost_producers;
 use crate::recovery::scan::{Scanned, damage, scan, scan_bad_sectors};
 use crate::segment::closed_segments::load_index;
@@ -88,21 +89,6 @@ impl Recovered {
             alarms: Vec::new(),
         }
     }
-}
-
-/// The files in a directory, by kind.
-#[derive(Default)]
-pub(crate) struct Listing {
-    pub(crate) segments: Vec<i64>,
-    pub(crate) snapshots: Vec<i64>,
-    pub(crate) temporary: Vec<String>,
-    pub(crate) clean: bool,
-    pub(crate) checkpoint: bool,
-    pub(crate) claims: bool,
-    pub(crate) state: bool,
-    pub(crate) side_files: Vec<(i64, String)>,
-    /// Segments from compaction that are not in place yet.
-    pub(crate) compacted: Vec<String>,
 }
 
 impl<D: Disk> Log<D> {
@@ -788,59 +774,6 @@ fn check_identity(dir: &Path, found: Option<Uuid>, expected: Uuid) -> Result<(),
         }),
         _ => Ok(()),
     }
-}
-
-pub(crate) async fn read_metadata<D: Disk>(
-    disk: &D,
-    dir: &Path,
-) -> Result<Option<Uuid>, StorageError> {
-    let path = dir.join(names::PARTITION_METADATA);
-    let bytes = bad_sectors::read_whole(disk, &path)
-        .await
-        .map_err(StorageError::io(&path))?;
-    let Some(bytes) = bytes else { return Ok(None) };
-    let text = std::str::from_utf8(&bytes).ok();
-    let id = text.and_then(|text| {
-        let line = text.lines().find_map(|line| line.strip_prefix("topic_id:"));
-        line.and_then(|id| id.trim().parse().ok())
-    });
-    id.map(Some)
-        .ok_or_else(|| StorageError::damaged(&path, "names no topic id"))
-}
-
-pub(crate) async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
-    let mut listing = Listing::default();
-    for entry in disk.list(dir).await.map_err(StorageError::io(dir))? {
-        if entry.kind != EntryKind::File {
-            continue;
-        }
-        let name = entry.name;
-        match name.as_str() {
-            names::CLEAN => listing.clean = true,
-            names::CHECKPOINT => listing.checkpoint = true,
-            names::CLAIMS => listing.claims = true,
-            names::STATE => listing.state = true,
-            // The quorum can be writing its own files while its log is opened again.
-            _ if name.starts_with("quorum-") && !mutant!("OWN-854") => {}
-            _ if name.ends_with(&format!(".{}", names::TEMPORARY)) => listing.temporary.push(name),
-            _ => match parse_segment_file(&name) {
-                Some((base, names::SNAPSHOT)) => listing.snapshots.push(base),
-                Some((_, suffix)) if suffix.starts_with(names::COMPACTED) => {
-                    listing.compacted.push(name);
-                }
-                Some((base, suffix)) => {
-                    if suffix == names::LOG {
-                        listing.segments.push(base);
-                    }
-                    listing.side_files.push((base, name));
-                }
-                None => {}
-            },
-        }
-    }
-    listing.segments.sort_unstable();
-    listing.snapshots.sort_unstable();
-    Ok(listing)
 }
 
 /// The start of the block that contains `position`, up to `position`.

@@ -13,7 +13,8 @@ use crate::error::StorageError;
 use crate::format::names::{self, segment_file};
 use crate::format::state::{FaultyRange, SegmentRow};
 use crate::log::Log;
-use crate::recovery::open::{Listing, Recovered, list};
+use crate::recovery::listing::{Listing, list};
+use crate::recovery::open::Recovered;
 use crate::recovery::scan::damage;
 use crate::upkeep::snapshots::Snapshots;
 

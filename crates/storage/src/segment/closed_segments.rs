@@ -19,11 +19,12 @@ use crate::format::names;
 use crate::format::proof::proven_len;
 use crate::format::state::{FaultyRange, SegmentRow, StateFile};
 use crate::log::Log;
-use crate::recovery::open::Listing;
+use crate::recovery::listing::Listing;
 use crate::recovery::scan::damage;
 use crate::segment::aborts::{AbortSearch, confirm_aborts};
 use crate::segment::forward_reader::ForwardReader;
-use crate::write::job::{is_full, is_starved, write_side_file};
+use crate::write::failure::{is_full, is_starved};
+use crate::write::job::write_side_file;
 
 impl<D: Disk> Log<D> {
     /// Checks that the files exist and are long enough, and rebuilds missing indexes.

@@ -24,7 +24,7 @@ use crate::segment::closed_segments::{build_index, load_index};
 use crate::segment::forward_reader::ForwardReader;
 use crate::segment::source::{Layout, SegmentSource, SourceError};
 use crate::segment::{FileCell, IndexCell, Replaced};
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 
 /// The files of one segment. Read-ahead serves only this source, and uses the public fields.
 #[derive(Clone)]

@@ -15,7 +15,8 @@ use crate::format::files;
 use crate::format::names;
 use crate::log::Log;
 use crate::recovery::expectation::Trust;
-use crate::recovery::open::{Recovered, read_metadata};
+use crate::recovery::listing::read_metadata;
+use crate::recovery::open::Recovered;
 use crate::tools::salvage::GivenUp;
 use crate::tools::verify::{Severity, Verified, verify};
 

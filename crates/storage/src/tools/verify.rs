@@ -15,7 +15,7 @@ use crate::format::names::{self, parse_segment_file, segment_file};
 use crate::format::producer_snapshot;
 use crate::format::state::{CleanMarker, Mark, StateFile};
 use crate::format::{bad_sectors, files};
-use crate::recovery::open::read_metadata;
+use crate::recovery::listing::read_metadata;
 use crate::segment::forward_reader::ForwardReader;
 use crate::write::journal::{Journal, User, find_losses};
 

@@ -48,7 +48,8 @@ use crate::format::index::SegmentIndex;
 use crate::format::state::{Mark, SegmentRow};
 use crate::format::{log_start, names};
 use crate::log::{Health, Log};
-use crate::write::job::{Failure, JobDone, JobOutcome};
+use crate::write::failure::Failure;
+use crate::write::job::{JobDone, JobOutcome};
 
 use round::{Completed, Round, Swap};
 

@@ -15,7 +15,8 @@ use crate::format::index::SegmentIndex;
 use crate::format::state::SegmentRow;
 use crate::format::{files, names, producer_snapshot};
 use crate::segment::closed_segments::write_tags_last;
-use crate::write::job::{Failure, replace, step, sync_dir};
+use crate::write::failure::{Failure, step};
+use crate::write::job::{replace, sync_dir};
 
 /// What to do, in this order.
 pub(crate) struct Round {

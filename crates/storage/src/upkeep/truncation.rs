@@ -28,7 +28,8 @@ use crate::format::producer_snapshot;
 use crate::format::proof::{Waypoint, Waypoints};
 use crate::format::state::{Losses, Mark, SegmentRow, StateFile, Truncation};
 use crate::log::{Health, Log};
-use crate::recovery::open::{Listing, Recovered};
+use crate::recovery::listing::Listing;
+use crate::recovery::open::Recovered;
 use crate::upkeep::ages::Ages;
 
 /// If the disk misplaces the new `log-state`, recovery reads the whole log, and finds the old

@@ -21,7 +21,8 @@ use types::{NextOffset, mutant, sometimes};
 
 use crate::dirs::directory::Directory;
 use crate::format::{files, names};
-use crate::write::job::{Failure, Writer, step};
+use crate::write::failure::{Failure, step};
+use crate::write::job::Writer;
 use crate::write::journal::Memory;
 use crate::write::tail::Chunk;
 

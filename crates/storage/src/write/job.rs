@@ -24,7 +24,6 @@ use futures_util::future;
 use types::{NextOffset, Offset};
 
 use crate::dirs::directory::Directory;
-use crate::error::StorageError;
 use crate::format::claims::Claim;
 use crate::format::epoch_note;
 use crate::format::files;
@@ -32,6 +31,7 @@ use crate::format::index::SegmentIndex;
 use crate::format::names;
 use crate::format::state::{Mark, SegmentRow};
 use crate::upkeep::round::{Completed, Round};
+use crate::write::failure::{Failure, JobError, is_full, is_starved, step, sync};
 use crate::write::tail::{BLOCK, Chunk, Place};
 
 /// The open file of the active segment.
@@ -98,14 +98,6 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) close_files: bool,
 }
 
-#[derive(Debug)]
-pub(crate) struct Failure {
-    /// Whether the log must not be used any more.
-    pub(crate) fence: bool,
-    pub(crate) error: io::Error,
-    pub(crate) what: &'static str,
-}
-
 /// The result of a job. Pass it to [`crate::Log::finish_job`].
 pub struct JobDone<D: Disk> {
     pub(crate) writer: Option<Writer<D>>,
@@ -149,115 +141,6 @@ pub struct JobOutcome {
     /// If appends were rolled back, the new end of the log. Their producers get an error.
     pub rolled_back: Option<NextOffset>,
     pub error: Option<JobError>,
-}
-
-/// Why a job did not succeed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JobError {
-    /// The disk is full, or there are too few file descriptors or too little memory. Reads work,
-    /// appends are refused, and the log continues when there is enough again.
-    #[error("{0}")]
-    Full(Shortage),
-    /// The disk failed. The log must be opened again.
-    #[error("the disk failed while {what}: {kind}")]
-    Failed {
-        /// What the job was doing.
-        what: &'static str,
-        /// The error of the disk.
-        kind: io::ErrorKind,
-    },
-}
-
-/// What was missing, and what could not be done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Shortage {
-    /// Disk space.
-    #[error("no room on the disk while {0}")]
-    Room(&'static str),
-    /// File descriptors.
-    #[error("too many open files while {0}")]
-    OpenFiles(&'static str),
-    #[error("out of memory while {0}")]
-    Memory(&'static str),
-}
-
-impl Shortage {
-    pub(crate) fn as_io_error(self) -> io::Error {
-        match self {
-            Shortage::Room(_) => io::ErrorKind::StorageFull.into(),
-            Shortage::OpenFiles(_) => io::Error::from_raw_os_error(EMFILE),
-            Shortage::Memory(_) => io::ErrorKind::OutOfMemory.into(),
-        }
-    }
-}
-
-impl Failure {
-    /// An earlier failure ends this step, too. Its kind is not kept: a full disk would look as if it
-    /// stayed full.
-    pub(crate) fn after(cause: &str) -> Failure {
-        let text = format!("{cause}; restart the node");
-        Failure {
-            fence: true,
-            error: io::Error::other(text),
-            what: "syncing batches",
-        }
-    }
-
-    /// The error for the log in `dir`.
-    pub(crate) fn at(self, dir: &std::path::Path) -> StorageError {
-        StorageError::io(dir)(self.error)
-    }
-
-    /// The error of a step after which the log can continue.
-    pub(crate) fn shortage(&self) -> JobError {
-        let of = match &self.error {
-            error if lacks_descriptors(error) => Shortage::OpenFiles,
-            error if error.kind() == io::ErrorKind::OutOfMemory => Shortage::Memory,
-            _ => Shortage::Room,
-        };
-        JobError::Full(of(self.what))
-    }
-}
-
-/// There are too many open files in the process or on the machine.
-const EMFILE: i32 = 24;
-const ENFILE: i32 = 23;
-
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
-}
-
-/// Whether a file could not be opened because too many are open.
-fn lacks_descriptors(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(EMFILE | ENFILE))
-}
-
-/// Whether the process or the machine lacks resources. The disk was not used, and trying again
-/// later can help.
-pub(crate) fn is_starved(error: &io::Error) -> bool {
-    lacks_descriptors(error) || error.kind() == io::ErrorKind::OutOfMemory
-}
-
-/// The error of a step that does not affect durable records. The log survives a full disk and a
-/// lack of resources.
-pub(crate) fn step(what: &'static str) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure {
-        fence: !is_full(&error) && !is_starved(&error),
-        error,
-        what,
-    }
-}
-
-/// The error of a sync. Written records may be lost, unless the file could not even be opened.
-fn sync(what: &'static str) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure {
-        fence: !lacks_descriptors(&error),
-        error,
-        what,
-    }
 }
 
 /// Runs a job. Errors are in the result.

@@ -12,7 +12,8 @@ use crate::format::epoch_note::EpochNote;
 use crate::format::epochs;
 use crate::format::state::Mark;
 use crate::log::{Health, Log};
-use crate::write::job::{self, Failure, JobDone, JobError, JobOutcome, Plan, Seal, Step};
+use crate::write::failure::{Failure, JobError};
+use crate::write::job::{self, JobDone, JobOutcome, Plan, Seal, Step};
 use crate::write::schedule::{ClaimSpace, Facts, Goal};
 use crate::write::tail::{Chunk, JOB_BYTES_MAX, Place};
 

@@ -9,6 +9,7 @@
 //! | [`log_driver`] | starts what the schedule allows, and reports the results to the log's owner |
 //! | [`tail`] | the end of the log in memory |
 //! | `jobs`, [`job`] | plan a write, and run it |
+//! | [`failure`] | the errors of jobs and syncs |
 //! | [`sync`] | syncs written batches while the next job writes |
 //! | [`journal`] | one sync for the small writes of many logs |
 //! | `deferred` | writes to a segment that wait in memory until more have come |
@@ -20,6 +21,7 @@ pub mod log_driver;
 pub mod schedule;
 pub mod tail;
 
+pub mod failure;
 pub mod job;
 pub(crate) mod jobs;
 pub mod sync;

@@ -23,7 +23,8 @@ use types::{NextOffset, mutant};
 use crate::format::claims::Claim;
 use crate::format::state::Mark;
 use crate::log::{Health, Log};
-use crate::write::job::{Failure, JobOutcome, Syncing, is_full};
+use crate::write::failure::{Failure, is_full};
+use crate::write::job::{JobOutcome, Syncing};
 use crate::write::journal::{Entry, Handover, Journal, OpenFiles};
 
 /// The result of a sync. Pass it to [`Log::finish_sync`].

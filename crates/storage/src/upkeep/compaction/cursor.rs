@@ -13,7 +13,7 @@ use super::CompactionError;
 use crate::format::index;
 use crate::format::state::SegmentRow;
 use crate::segment::forward_reader::ForwardReader;
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 
 /// A position in a segment.
 #[derive(Clone, Copy, Debug)]

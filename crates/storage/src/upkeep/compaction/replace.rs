@@ -31,7 +31,7 @@ use crate::error::StorageError;
 use crate::format::names;
 use crate::format::state::{SegmentRow, StateFile};
 use crate::log::{Health, Log};
-use crate::recovery::open::Listing;
+use crate::recovery::listing::Listing;
 use crate::segment::Segment;
 use crate::upkeep::round::Swap;
 

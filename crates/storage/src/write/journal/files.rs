@@ -11,7 +11,8 @@ use types::mutant;
 use crate::dirs::directory::Directory;
 use crate::format::claims::Claim;
 use crate::write::deferred::Deferred;
-use crate::write::job::{Failure, sync_both, write_claim};
+use crate::write::failure::Failure;
+use crate::write::job::{sync_both, write_claim};
 
 /// What the journal does with the files of a log. It hides the type of the disk.
 pub(crate) trait LogFiles: Send + Sync {

@@ -20,7 +20,7 @@ use crate::dirs::logs::Logs;
 use crate::error::StorageError;
 use crate::format::files;
 use crate::format::names::{ENDS_IN_DOUBT, JOURNAL_DISK, META_PROPERTIES};
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 
 #[derive(Default)]
 pub(super) struct OldFile {

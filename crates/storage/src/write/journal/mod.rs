@@ -75,7 +75,7 @@ use self::watch::Bypass;
 pub use self::writer::Writer;
 use crate::format::files::remove;
 use crate::format::names::META_PROPERTIES;
-use crate::write::job::Failure;
+use crate::write::failure::Failure;
 
 /// The claims of a new log are numbered from above the result. Logs that were created in different
 /// milliseconds have billions of numbers between them, whichever way the clock has moved.

@@ -18,7 +18,7 @@ use types::Uuid;
 
 use super::format::take;
 use super::reader::read_pieces;
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 use crate::write::tail::BLOCK;
 
 /// The room for tables.

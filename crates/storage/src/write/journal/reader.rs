@@ -19,7 +19,7 @@ use super::sectors::{Found, Key, SECTOR, Stamp};
 use super::tables::Table;
 use super::two_rings;
 use crate::format::names::JOURNAL_PREFIX;
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 use crate::write::tail::BLOCK;
 
 const PIECE_BYTES: u64 = 1 << 20;

@@ -21,7 +21,7 @@ use crate::format::proof::{Waypoint, Waypoints};
 use crate::format::state::{Mark, StateFile};
 use crate::format::{files, names};
 use crate::log::Log;
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 
 impl<D: Disk> Log<D> {
     /// Writes the log's batches from the journal to its segment again. Returns the claims with what

@@ -19,7 +19,7 @@ use super::sectors::{Key, Stamp};
 use super::writer::{RETRY_MS, Writer};
 use crate::error::StorageError;
 use crate::format::files;
-use crate::write::job::is_starved;
+use crate::write::failure::is_starved;
 use crate::write::tail::BLOCK;
 
 /// The stored position is at most so old. A journal on the disk of the logs goes back only with them.
