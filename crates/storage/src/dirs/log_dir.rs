@@ -142,7 +142,7 @@ pub async fn set_aside<D: Disk>(
     let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else {
         return Err(StorageError::damaged(dir, "is no directory of a log"));
     };
-    let to = parent.join(stray_name(&name.to_string_lossy(), topic_id));
+    let (_, to) = strays(disk, parent, &name.to_string_lossy(), topic_id).await;
     disk.rename(dir, &to).await.map_err(StorageError::io(dir))?;
     disk.sync_dir(parent)
         .await
@@ -150,10 +150,28 @@ pub async fn set_aside<D: Disk>(
     Ok(to)
 }
 
-/// The name of such a directory.
-pub(crate) fn stray_name(name: &str, topic_id: Option<Uuid>) -> String {
-    let id = topic_id.unwrap_or(Uuid::ZERO);
-    names::renamed(name, id, names::STRAY_SUFFIX)
+/// The directories in `parent` that the log with this name has left, and the path for the next one. Each can have
+/// records that no other has, so none replaces another.
+pub(crate) async fn strays<D: Disk>(
+    disk: &D,
+    parent: &Path,
+    name: &str,
+    topic_id: Option<Uuid>,
+) -> (Vec<PathBuf>, PathBuf) {
+    let mut found = Vec::new();
+    loop {
+        let suffix = match found.len() {
+            0 => names::STRAY_SUFFIX.to_owned(),
+            earlier => format!(".{}{}", earlier + 1, names::STRAY_SUFFIX),
+        };
+        let id = topic_id.unwrap_or(Uuid::ZERO);
+        let path = parent.join(names::renamed(name, id, &suffix));
+        // After another error than `NotFound`, a rename to this path fails rather than replace files.
+        if disk.list(&path).await.is_err() {
+            return (found, path);
+        }
+        found.push(path);
+    }
 }
 
 /// Splits `topic-partition`. Returns `None` for other names.

@@ -24,7 +24,7 @@ use crate::dirs::file_budget::FileBudget;
 use crate::dirs::kept::Kept;
 use crate::dirs::known::KnownLogs;
 use crate::dirs::leases::Leases;
-use crate::dirs::log_dir::{has_log_of, is_anothers, set_aside, stray_name};
+use crate::dirs::log_dir::{has_log_of, is_anothers, set_aside, strays};
 use crate::dirs::placement::{DataDir, Placement};
 use crate::error::StorageError;
 use crate::format::names;
@@ -232,7 +232,7 @@ impl<D: Disk> Logs<D> {
     }
 
     /// Replaces a log that cannot be opened with an empty one at offset 0, which the replica then
-    /// fills from its leader. The old directory is renamed, and takes the place of an earlier such copy.
+    /// fills from its leader. The old directory is renamed.
     ///
     /// # Errors
     /// The disk fails.
@@ -250,8 +250,6 @@ impl<D: Disk> Logs<D> {
             journal.load(&self.disk).await?;
         }
         if dir.exists().await? {
-            let parent = self.placement.path_for(dir.identity().topic_partition())?;
-            self.delete_stray(parent, dir.identity()).await?;
             let (path, topic_id) = (dir.path(), Some(dir.identity().topic_id));
             let to = match self.set_aside(path, topic_id).await {
                 Ok(to) => to,
@@ -413,7 +411,11 @@ impl<D: Disk> Logs<D> {
                 _ => {}
             }
             // A new topic with the same name may have renamed it.
-            self.delete_stray(&dir.path, identity).await?;
+            let (strays, _) = strays(&self.disk, &dir.path, &name, Some(id)).await;
+            // The first one goes last, so that a later attempt finds the rest.
+            for stray in strays.iter().rev() {
+                remove_dir(&self.disk, stray, &name, id).await?;
+            }
         }
         Ok(())
     }
@@ -431,19 +433,6 @@ impl<D: Disk> Logs<D> {
             && matches!(read_metadata(&self.disk, path).await, Ok(None))
         {
             remove_dir(&self.disk, path, &name, id).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn delete_stray(
-        &self,
-        dir: &Path,
-        identity: &LogIdentity,
-    ) -> Result<(), StorageError> {
-        let (name, id) = (identity.dir_name(), identity.topic_id);
-        let stray = dir.join(stray_name(&name, Some(id)));
-        if self.disk.list(&stray).await.is_ok() {
-            remove_dir(&self.disk, &stray, &name, id).await?;
         }
         Ok(())
     }

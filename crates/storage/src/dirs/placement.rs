@@ -322,7 +322,6 @@ impl<D: Disk> Logs<D> {
             }
         };
         for other in copies.into_iter().filter(|dir| *dir != home) {
-            self.delete_stray(&dirs[other].path, identity).await?;
             let to = self
                 .set_aside(&path(other), Some(identity.topic_id))
                 .await?;

@@ -107,6 +107,20 @@ fn what_a_deleted_topic_left_makes_way_and_goes_when_its_deletion_is_heard_of() 
 }
 
 #[test]
+fn a_stray_directory_never_replaces_an_earlier_one() {
+    let (disk, logs) = node();
+    for _ in 0..3 {
+        left_behind(&logs, 1);
+        now(logs.replace(identity(1), config(), Wall(0))).unwrap();
+    }
+    let stray = |number| format!("orders-0.{}{number}-stray", "01".repeat(16));
+    let all = ["orders-0".to_owned(), stray(""), stray(".2"), stray(".3")];
+    assert_eq!(directories(&disk), all);
+    now(logs.delete_closed(&identity(1))).unwrap();
+    assert_eq!(directories(&disk), Vec::<String>::new());
+}
+
+#[test]
 fn records_make_way_only_if_both_files_say_that_they_are_anothers() {
     let (disk, logs) = node();
     left_behind(&logs, 1);
