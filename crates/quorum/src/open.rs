@@ -37,8 +37,8 @@ const LOGGER: &str = "ottla_broker::quorum::open";
 /// Segments are deleted as a whole, when snapshots contain their records.
 pub(crate) const SEGMENT_BYTES: u32 = 32 << 20;
 
-/// An only voter begins an epoch at each start, even if the disk then refuses its first record. If it loses its vote, it
-/// skips so many epochs, so that it leads none twice.
+/// A voter can win an epoch although its disk then refuses the first record. In a quorum of one or two, nothing else
+/// keeps it from winning that epoch again. So if it loses its vote, it skips so many epochs.
 const UNRECORDED_EPOCHS_MAX: i32 = 1_000;
 
 /// What a node finds when it starts.
@@ -228,8 +228,10 @@ impl<E: Env> Found<E> {
         if let Some(error) = self.lost_vote.take() {
             // A log without voters is from a version that had only one.
             let is_unwritten = self.voters().is_empty() && !self.is_empty();
-            let is_alone = self.voters().iter().count() == 1;
-            let skipped = if is_alone { UNRECORDED_EPOCHS_MAX } else { 0 };
+            let skipped = match self.is_indispensable() {
+                true => UNRECORDED_EPOCHS_MAX,
+                false => 0,
+            };
             self.election = ElectionState {
                 leader_epoch: LeaderEpoch(self.last_epoch().0.saturating_add(skipped)),
                 leader_id: BrokerId::NONE,

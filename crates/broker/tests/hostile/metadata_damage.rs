@@ -162,21 +162,23 @@ fn an_unreadable_vote_counts_as_damaged() {
 }
 
 #[test]
-fn an_only_voter_that_has_lost_its_vote_leads_no_epoch_twice() {
-    let mut cluster = stopped(1, false);
-    let (node, path) = (cluster.machines[&1], format!("{METADATA}/quorum-state"));
-    let epoch = |cluster: &Nodes| {
-        let bytes = cluster.world.visible_bytes(node, path.as_ref()).unwrap();
-        let vote: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
-        vote["leaderEpoch"].as_i64().unwrap()
-    };
-    // A start on a full disk can have begun this one without a record.
-    let next = epoch(&cluster) + 1;
-    harm(&mut cluster, 1, &path, Fault::Missing);
-    cluster.start(1);
-    cluster.ready(1).unwrap();
-    assert!(epoch(&cluster) > next);
-    write(&mut cluster);
+fn a_voter_of_one_or_two_that_has_lost_its_vote_leads_no_epoch_twice() {
+    for nodes in [1, 2] {
+        let mut cluster = stopped(nodes, false);
+        let (node, path) = (cluster.machines[&1], format!("{METADATA}/quorum-state"));
+        let epoch = |cluster: &Nodes| {
+            let bytes = cluster.world.visible_bytes(node, path.as_ref()).unwrap();
+            let vote: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+            vote["leaderEpoch"].as_i64().unwrap()
+        };
+        // Starts on a full disk can have begun these without a record.
+        let unrecorded = epoch(&cluster) + 10;
+        harm(&mut cluster, 1, &path, Fault::Missing);
+        cluster.start(1);
+        cluster.ready(1).unwrap();
+        assert!(epoch(&cluster) > unrecorded, "{nodes}");
+        cluster.create(1, "new", nodes as i16);
+    }
 }
 
 #[test]
