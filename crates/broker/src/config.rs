@@ -92,6 +92,8 @@ pub struct Limits {
     /// Coordinators wait with their load while the state of clients takes more memory than this, and more than
     /// `ottla.client.state.bytes`.
     pub loaded_state_bytes_max: usize,
+    /// The memory for the journals that a crash has left, and again for the logs that recover at a time.
+    pub recovery_bytes: usize,
     /// Largest segment, whatever a topic's settings say. Kafka lets no topic have small ones; tests of
     /// what happens between segments want them.
     pub segment_bytes_max: u32,
@@ -127,6 +129,7 @@ impl Default for Limits {
             journal_bytes: 128 * 1024 * 1024,
             journal_bytes_max: 1024 * 1024 * 1024,
             loaded_state_bytes_max: usize::MAX,
+            recovery_bytes: usize::MAX,
             segment_bytes_max: u32::MAX,
         }
     }

@@ -48,6 +48,11 @@ impl Machine {
         usize::try_from(self.memory.unwrap_or(u64::MAX) / 8 * 5).unwrap_or(usize::MAX)
     }
 
+    /// The memory that recovery takes for each of its two needs. Together they stay below the caches of a running node.
+    pub(crate) fn recovery_bytes(self) -> usize {
+        usize::try_from(self.memory.unwrap_or(u64::MAX) / 32).unwrap_or(usize::MAX)
+    }
+
     /// Divides the file descriptors, if `connections_max` connections are allowed.
     pub fn open_files(self, connections_max: usize) -> OpenFiles {
         let limit = self.descriptors.unwrap_or(u64::MAX);

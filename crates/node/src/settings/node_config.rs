@@ -122,6 +122,7 @@ pub fn broker_config(settings: &Settings, cores: usize, machine: Machine) -> Res
             journal_bytes_max: u64::try_from(broker.disk_journal_max_bytes).unwrap_or(0),
             disk_reserve_bytes: u64::try_from(broker.disk_reserve_bytes).unwrap_or(0),
             loaded_state_bytes_max: machine.loaded_state_bytes_max(),
+            recovery_bytes: machine.recovery_bytes(),
             ..Limits::default()
         },
         static_configs,
@@ -144,7 +145,7 @@ pub fn own_default(key: &str, settings: &Settings, machine: Machine) -> Option<(
         "listeners" => fixed(&default_listeners(settings)),
         "log.dirs" => fixed(DEFAULT_DIR),
         RECEIVE_BUFFER | SEND_BUFFER => fixed("-1"),
-        // A start after a crash loads the journals of all directories.
+        // A start after a crash reads the journals of all directories twice, the second time from the page cache.
         "ottla.disk.journal.max.bytes" => {
             let share = machine.memory? / 4 / log_dirs(settings).ok()?.len() as u64;
             let how =

@@ -36,6 +36,9 @@ use crate::write::journal::{Journal, Sample, User};
 
 /// How many logs can be opened at the same time, because this needs memory.
 const OPENS_MAX: usize = 64;
+const OPENS_MIN: usize = 4;
+/// About what the recovery of a log needs: its entries in the journal, or two pieces of its segment.
+const OPEN_BYTES: usize = 2 << 20;
 /// How many open logs are deleted at the same time. Any log that needs a new file waits behind them.
 const REMOVALS_MAX: usize = 2;
 
@@ -96,6 +99,18 @@ impl<D: Disk> Logs<D> {
             committed: Arc::default(),
             kept: Arc::default(),
         }
+    }
+
+    /// Lets a start after a crash keep only `bytes` of the journals in memory, and take about as much for the logs
+    /// that it opens at a time.
+    #[must_use]
+    pub fn recovering_within(mut self, bytes: usize) -> Logs<D> {
+        for journal in self.journals.iter() {
+            journal.limit_old_batches(bytes / self.journals.len());
+        }
+        let opens = (bytes / OPEN_BYTES).max(OPENS_MIN);
+        self.opens = Arc::new(Semaphore::new(opens.min(self.opens.available_permits())));
+        self
     }
 
     /// The first directory, which has the metadata log.

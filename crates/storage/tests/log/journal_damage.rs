@@ -2,12 +2,13 @@
 
 use std::cell::Cell;
 
+use env::Wall;
 use ottla_storage::journal::{accept_losses, find_losses};
-use ottla_storage::names;
+use ottla_storage::{Logs, StorageError, names};
 use types::NextOffset;
 
 use crate::common::enumerator::{Story, empty, subsets};
-use crate::common::journal::{BLOCK, Node, assert_complete, journals, unsettled};
+use crate::common::journal::{BLOCK, Node, assert_complete, journals, settings, unsettled};
 use crate::common::journal_damage::{self as checks, Start, damaged, outcomes, start, with_groups};
 use crate::common::{self, Crash, MemDisk, now};
 
@@ -182,4 +183,34 @@ fn a_group_can_lie_in_two_pieces_of_the_file() {
     log.set_config(ottla_storage::LogConfig::default());
     (0..60).for_each(|_| node.commit(&mut log, 19_000, &mut story));
     assert_complete(&node.lose_power(), &story);
+}
+
+#[test]
+fn batches_beyond_the_memory_of_a_start_are_read_again_and_repaired() {
+    let (mut node, mut story) = (Node::start_with(empty(), 2 << 20), Story::default());
+    let mut log = node.open(0, &mut story);
+    log.set_config(ottla_storage::LogConfig::default());
+    for size in [300, 400, 38_000] {
+        node.commit(&mut log, size, &mut story);
+    }
+    let open = |harm: usize, blocks: &[usize]| {
+        let disk = node.lose_power();
+        let logs = Logs::new(disk.clone(), "/data".into(), 1000).recovering_within(500);
+        assert!(!now(logs.has_ends_in_doubt()));
+        for block in blocks {
+            checks::HARMS[harm](&disk, &journals(&disk)[0], block * BLOCK);
+        }
+        let (log, found) = now(logs.open(common::identity(), settings(), Wall(0)))?;
+        assert_eq!((found.log_end, &found.faulty[..]), (NextOffset(4), &[][..]));
+        drop(log);
+        assert_complete(&disk, &story);
+        Ok::<_, StorageError>(())
+    };
+    open(0, &[]).unwrap();
+    for harm in 0..checks::HARMS.len() {
+        (0..15).for_each(|block| open(harm, &[block]).unwrap());
+    }
+    // The first group is in memory, and the last is not.
+    open(1, &[0, 1]).unwrap();
+    assert!(matches!(open(1, &[5, 6]), Err(StorageError::Io { .. })));
 }

@@ -52,7 +52,8 @@ pub(crate) async fn open<E: Env>(
 ) -> Result<Logs<E::Disk>, StorageError> {
     let mut dirs = open::all_dirs(env, config, first).await?;
     journal_disk::attach(env, config, first, &mut dirs).await;
-    let logs = Logs::in_dirs(env.disk().clone(), dirs, config.limits.open_files.logs);
+    let logs = Logs::in_dirs(env.disk().clone(), dirs, config.limits.open_files.logs)
+        .recovering_within(config.limits.recovery_bytes);
     logs.load_known().await;
     Ok(logs)
 }

@@ -123,8 +123,8 @@ impl Header {
     /// The header, the entries and the tables of a whole payload.
     pub(super) fn split(payload: &[u8]) -> Option<(Header, Bytes, Bytes)> {
         let header = Header::decode(payload);
-        let mut tables = Bytes::copy_from_slice(&payload[HEADER..]);
-        let entries = take(&mut tables, header.entry_bytes as usize)?;
+        let (entries, tables) = payload[HEADER..].split_at_checked(header.entry_bytes as usize)?;
+        let [entries, tables] = [entries, tables].map(Bytes::copy_from_slice);
         Some((header, entries, tables))
     }
 }

@@ -1,15 +1,16 @@
 //! Reads the journals that earlier processes have left.
 //!
-//! Their entries wait in memory until their log is opened. A file is deleted when no log needs it.
+//! Their entries wait until their log is opened. A file is deleted when no log needs it.
 //! [`super::loss`] deals with what is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use env::Disk;
-use types::Uuid;
+use types::{Uuid, knob};
 
 use super::Journal;
+use super::batches;
 use super::format::Entries;
 use super::home::{Left, User, list};
 use super::loss::{Cause, Loss, note_of, noted_ids};
@@ -21,6 +22,9 @@ use crate::error::StorageError;
 use crate::format::files;
 use crate::format::names::{ENDS_IN_DOUBT, JOURNAL_DISK, META_PROPERTIES};
 use crate::write::failure::is_starved;
+
+/// For tools, which do not know the memory of the machine.
+const OLD_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Default)]
 pub(super) struct OldFile {
@@ -66,7 +70,13 @@ impl Journal {
     ) -> Result<Entries, StorageError> {
         self.load(disk).await?;
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        Ok((self.lock().old_entries.get(&*name).cloned()).unwrap_or_default())
+        let entries = self.lock().old_entries.get(&*name).cloned();
+        batches::load(disk, entries.unwrap_or_default()).await
+    }
+
+    /// The batches of a file of an earlier process may take so much memory. Call this before they are read.
+    pub(crate) fn limit_old_batches(&self, bytes: usize) {
+        self.lock().old_bytes_max = Some(bytes);
     }
 
     pub(crate) fn has_ends_in_doubt(&self) -> bool {
@@ -201,7 +211,10 @@ impl Journal {
         }
         let read = async {
             let stored = Position::read(disk, &self.home.position(id), id).await?;
-            let mut reading = read_entries(disk, path, id, left.is_needed, stored.as_ref()).await?;
+            let memory = self.lock().old_bytes_max.unwrap_or(OLD_BYTES_MAX);
+            let memory = knob!("bytes of an old journal in memory": memory, 0..=2_000);
+            let mut reading =
+                read_entries(disk, path, id, left.is_needed, stored.as_ref(), memory).await?;
             if is_apart && stored.is_some_and(|it| it.settled < reading.settled) {
                 reading.lose_end(Cause::OutdatedLogs);
             }

@@ -257,7 +257,7 @@ impl Loss {
     /// What the journal in `path` lacks.
     pub(super) fn of(path: &Path, reading: &Reading) -> Option<Loss> {
         let in_doubt = (reading.end == End::InDoubt).then_some(Cause::InDoubt);
-        let gone = reading.entries.iter().filter(|(_, it)| it.is_empty());
+        let gone = reading.entries.iter().filter(|(_, it)| it.is_lost());
         let later = |from: usize| reading.entries[from..].iter().map(|it| it.0.name.clone());
         Some(Loss {
             path: path.into(),

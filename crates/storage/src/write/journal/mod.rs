@@ -20,6 +20,7 @@
 //!   from before the first answer until all logs have settled. With them, a start notices a journal
 //!   that is missing, cut or outdated. [`loss`] says what it costs.
 
+mod batches;
 mod files;
 mod format;
 mod gauge;
@@ -53,9 +54,9 @@ use env::{Disk, OpenOptions, Wall};
 use tokio::sync::{Notify, OnceCell, oneshot};
 use types::{TopicPartition, Uuid, mutant, sometimes};
 
+use self::batches::OldEntries;
 use self::files::LogFiles;
 pub(crate) use self::files::OpenFiles;
-use self::format::Entries;
 pub(crate) use self::format::Entry;
 use self::gauge::Gauge;
 pub use self::gauge::Sample;
@@ -122,7 +123,9 @@ struct State {
     /// The files of earlier processes.
     old_files: BTreeMap<Uuid, OldFile>,
     /// The entries of the old files that no recovery has used yet, by the directory of their log.
-    old_entries: BTreeMap<String, Entries>,
+    old_entries: BTreeMap<String, OldEntries>,
+    /// See [`Journal::limit_old_batches`].
+    old_bytes_max: Option<usize>,
     /// At the start, any log could lack the newest records that an earlier process had synced.
     has_ends_in_doubt: bool,
     /// Entries can be missing between those of a log.

@@ -1,4 +1,5 @@
-//! Finds the groups in the file of a journal. Only those that logs may need stay in memory.
+//! Finds the groups in the file of a journal. Only those that logs may need stay in memory, and beyond a limit
+//! only the places of their [batches](super::batches).
 //!
 //! A group begins only when the one before is durable, so only the newest can be torn. If parity
 //! cannot complete it, its sectors decide how the journal [ends](End). Any other incomplete group is
@@ -7,11 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 use types::{Uuid, mutant, sometimes};
 
+use super::batches::{Batches, OldEntries, Place};
 use super::format::{Entries, Entry, HEADER, Header, group_len, id_of};
 use super::loss::Cause;
 use super::position::Position;
@@ -45,7 +48,7 @@ pub(super) enum End {
 #[derive(Default)]
 pub(super) struct Reading {
     /// The entries that logs may need, in the order of their groups.
-    pub(super) entries: Entries,
+    pub(super) entries: OldEntries,
     pub(super) end: End,
     /// The logs of all groups before this position have settled.
     pub(super) settled: u64,
@@ -62,6 +65,11 @@ impl Reading {
         reading
     }
 
+    fn extend(&mut self, entries: Entries) {
+        let in_memory = |(entry, batches)| (entry, Batches::InMemory(batches));
+        self.entries.extend(entries.into_iter().map(in_memory));
+    }
+
     /// Unknown entries are missing after those so far.
     pub(super) fn lose_end(&mut self, cause: Cause) {
         (self.cause, self.last_hole) = (Some(cause), Some(self.entries.len()));
@@ -69,16 +77,18 @@ impl Reading {
 }
 
 /// Reads a journal. If it `is_needed`, logs have got answers from it. Its log directory has the `stored` position.
+/// The batches of intact groups take at most `memory` bytes.
 pub(super) async fn read_entries<D: Disk>(
     disk: &D,
     path: &Path,
     id: Uuid,
     is_needed: bool,
     stored: Option<&Position>,
+    memory: usize,
 ) -> io::Result<Reading> {
-    let (mut content, mut unreadable) = (Content::new(id), BTreeSet::new());
+    let (mut content, mut unreadable) = (Content::new(path, id, memory), BTreeSet::new());
     for _ in 0..READINGS_MAX {
-        content = Content::new(id);
+        content = Content::new(path, id, memory);
         let failed = read_pieces(disk, path, |piece| content.search(piece)).await?;
         if failed.is_empty() || std::mem::replace(&mut unreadable, failed) == unreadable {
             break;
@@ -92,9 +102,9 @@ pub(super) async fn read_entries<D: Disk>(
         Reading::default(),
     );
     match content.entries(is_needed) {
-        Some(entries) => reading.entries = entries,
+        Some(entries) => reading.extend(entries),
         None => {
-            reading.entries = content.intact_entries();
+            reading.extend(content.intact_entries());
             reading.lose_end(Cause::Damaged);
         }
     }
@@ -141,18 +151,22 @@ pub(super) async fn read_pieces<D: Disk>(
 #[must_use]
 pub fn has_needed_groups(file_name: &str, bytes: &[u8]) -> bool {
     id_of(JOURNAL_PREFIX, file_name).is_some_and(|id| {
-        let mut content = Content::new(id);
+        let mut content = Content::new(file_name.as_ref(), id, usize::MAX);
         content.search(bytes);
         content.reading(false, None).cause.is_none()
     })
 }
 
 struct Content {
+    path: Arc<Path>,
     id: Uuid,
+    /// So many more bytes of batches may stay in memory.
+    memory: usize,
     /// For each sector that was searched.
     is_valid: Vec<bool>,
-    /// By position.
+    /// The groups that are not complete, by position.
     groups: BTreeMap<u64, Group>,
+    complete: BTreeMap<u64, Complete>,
     /// The highest [`Header::settled`].
     settled: Option<u64>,
     has_two_rings: bool,
@@ -167,9 +181,12 @@ struct Group {
 }
 
 impl Content {
-    fn new(id: Uuid) -> Content {
+    fn new(path: &Path, id: Uuid, memory: usize) -> Content {
         Content {
+            path: path.into(),
             id,
+            memory,
+            complete: BTreeMap::new(),
             is_valid: Vec::new(),
             groups: BTreeMap::new(),
             settled: None,
@@ -191,14 +208,18 @@ impl Content {
                     position,
                     blocks,
                     sector,
-                }) if Some(position) >= self.settled => {
+                }) if Some(position) >= self.settled && !self.complete.contains_key(&position) => {
                     let group = self.groups.entry(position).or_insert_with(|| Group {
                         found: Found::new(blocks),
                         copies: BTreeMap::new(),
                     });
                     group.found.add(sector, bytes);
                     let start = at.saturating_sub((sector * SECTOR) as u64);
-                    *group.copies.entry(start).or_default() += 1;
+                    let count = group.copies.entry(start).or_default();
+                    *count += 1;
+                    if (*count * SECTOR) as u64 == group.found.len() {
+                        self.try_to_complete(position, Some(start));
+                    }
                     if sector == 0 {
                         self.note(Header::decode(bytes));
                     }
@@ -213,6 +234,10 @@ impl Content {
         if Some(header.settled) > self.settled {
             self.settled = Some(header.settled);
             self.groups = self.groups.split_off(&header.settled);
+            self.tables = self.tables.split_off(&header.settled);
+            let needed = self.complete.split_off(&header.settled);
+            let settled = std::mem::replace(&mut self.complete, needed);
+            self.memory += settled.values().map(|it| it.memory).sum::<usize>();
         }
     }
 
@@ -229,10 +254,13 @@ impl Content {
                 false => Reading::default(),
             };
         };
-        let mut complete = self.take_complete_groups();
-        if let Some(stored) = stored {
-            self.add_tables(stored.tables.clone(), &complete);
+        for position in Vec::from_iter(self.groups.keys().copied()) {
+            self.try_to_complete(position, None);
         }
+        if let Some(stored) = stored {
+            self.add_tables(stored.tables.clone());
+        }
+        let mut complete = std::mem::take(&mut self.complete);
         let mut reading = Reading {
             settled,
             ..Reading::default()
@@ -240,8 +268,8 @@ impl Content {
         let (unneeded, head) = stored.map_or((0, 0), |it| (it.settled, it.head));
         let (mut position, mut next_at) = (settled, None);
         loop {
-            if let Some(mut group) = complete.remove(&position) {
-                (reading.entries).extend(std::iter::from_fn(|| Entry::decode(&mut group.entries)));
+            if let Some(group) = complete.remove(&position) {
+                reading.entries.extend(group.entries);
                 (position, next_at) = (position + group.len, Some(group.next_at));
                 continue;
             }
@@ -276,34 +304,51 @@ impl Content {
         reading
     }
 
-    /// Leaves the other groups, and collects their tables.
-    fn take_complete_groups(&mut self) -> BTreeMap<u64, Complete> {
-        let (mut complete, mut tables) = (BTreeMap::new(), Vec::new());
-        self.groups.retain(|position, group| {
-            let len = group.found.len();
-            let Some((header, entries, rest)) = group.found.repaired().and_then(Header::split)
-            else {
-                return true;
-            };
-            let next_at = header.next_at;
-            let group = Complete {
-                len,
-                next_at,
-                entries,
-            };
-            complete.insert(*position, group);
-            tables.push(rest);
-            false
+    /// Decodes a group, if parity can complete it. The file may have an `intact` copy that begins there.
+    fn try_to_complete(&mut self, position: u64, intact: Option<u64>) {
+        let Some(Group { found, .. }) = self.groups.get_mut(&position) else {
+            return;
+        };
+        let len = found.len();
+        let Some((header, mut bytes, tables)) = found.repaired().and_then(Header::split) else {
+            return;
+        };
+        let place = intact.filter(|_| bytes.len() > self.memory).map(|at| {
+            Arc::new(Place {
+                path: self.path.clone(),
+                key: Key::of(self.id),
+                position,
+                bytes: at..at + len,
+            })
         });
-        for tables in tables {
-            self.add_tables(tables, &complete);
+        let memory = place.as_ref().map_or(bytes.len().min(self.memory), |_| 0);
+        let mut entries = Vec::new();
+        while let Some((entry, batches)) = Entry::decode(&mut bytes) {
+            let end = HEADER as u32 + header.entry_bytes - bytes.len() as u32;
+            let batches = match &place {
+                Some(place) => Batches::InFile(place.clone(), end - batches.len() as u32..end),
+                None => Batches::InMemory(batches),
+            };
+            entries.push((entry, batches));
         }
-        complete
+        entries.shrink_to_fit();
+        let group = Complete {
+            len,
+            next_at: header.next_at,
+            entries,
+            memory,
+        };
+        self.memory -= memory;
+        self.groups.remove(&position);
+        self.tables.remove(&position);
+        self.complete.insert(position, group);
+        self.add_tables(tables);
     }
 
-    fn add_tables(&mut self, mut bytes: Bytes, complete: &BTreeMap<u64, Complete>) {
+    fn add_tables(&mut self, mut bytes: Bytes) {
         let tables = std::iter::from_fn(|| Table::decode(&mut bytes));
-        (self.tables).extend(tables.filter(|(position, _)| !complete.contains_key(position)));
+        let is_needed = |at: &u64| Some(*at) >= self.settled && !self.complete.contains_key(at);
+        (self.tables).extend(tables.filter(|(position, _)| is_needed(position)));
     }
 
     /// Adds what is known of the damaged group at `position`. Returns the position of the next group of
@@ -313,12 +358,13 @@ impl Content {
         let found = self.groups.get(&position).map(|it| &it.found);
         let intact =
             |at: usize, len: usize| Some(Bytes::copy_from_slice(found?.intact(at..at + len)?));
+        let batches = |at, len| Batches::InMemory(intact(at, len).unwrap_or_default());
         let mut at = HEADER;
         if let Some(table) = self.tables.get(&position) {
             reading.cause = Some(Cause::Damaged);
             for (entry, len) in table.entries() {
                 let start = at + entry.header_len();
-                (reading.entries).push((entry, intact(start, len).unwrap_or_default()));
+                (reading.entries).push((entry, batches(start, len)));
                 at = start + len;
             }
             return position + table.len;
@@ -336,7 +382,7 @@ impl Content {
             && let Some((entry, len)) = Entry::decode_header(&mut header)
         {
             let start = at + entry.header_len();
-            (reading.entries).push((entry, intact(start, len).unwrap_or_default()));
+            (reading.entries).push((entry, batches(start, len)));
             at = start + len;
         }
         position + found.len()
@@ -368,5 +414,7 @@ struct Complete {
     /// Its size in the file.
     len: u64,
     next_at: u64,
-    entries: Bytes,
+    entries: OldEntries,
+    /// What it has taken of [`Content::memory`].
+    memory: usize,
 }
