@@ -151,6 +151,8 @@ impl<E: Env> Node<E> {
             )
             .await;
         }
+        let finishing = crate::cluster::log_dirs::generations::finish(&self.context.shards.logs);
+        race(Box::pin(finishing), clock.sleep_until(deadline)).await;
         race(self.quorum.ended(), clock.sleep_until(deadline)).await;
         // After the deadline, tasks that write may still run. Their directories stay locked.
         if clock.mono() < deadline {

@@ -417,6 +417,10 @@ impl<E: Env> Node<E> {
                 "dir-watch",
                 log_dirs::watch(context.log_dirs.clone(), index),
             );
+            tasks.spawn(
+                "dir-generation",
+                log_dirs::generations::run(context.log_dirs.clone(), index),
+            );
         }
     }
 

@@ -15,7 +15,7 @@ use crate::site::{Site, Wire, config, limits, pause};
 const CLUSTER: Uuid = Uuid([7; 16]);
 
 /// Topics `a` and `b` have one record each. With a further directory, `b` is there.
-fn site(more: &[&str], journal_bytes: u64) -> Site {
+pub fn site(more: &[&str], journal_bytes: u64) -> Site {
     let mut config = config(limits(), &[]);
     config.more_log_dirs = more.iter().map(Into::into).collect();
     (config.cluster_id, config.limits.journal_bytes) = (Some(CLUSTER.into()), journal_bytes);
@@ -32,12 +32,12 @@ fn create(site: &mut Site, topic: &'static str) {
     site.client(|env| async move { Wire::connect(&env).await.create(&topic.into(), 1).await });
 }
 
-fn wait(site: &mut Site, ms: i64) {
+pub fn wait(site: &mut Site, ms: i64) {
     site.client(|env| async move { pause(&env, ms).await });
 }
 
 /// Returns the offset, if the record is acknowledged.
-fn write(site: &mut Site, topic: &'static str) -> Option<i64> {
+pub fn write(site: &mut Site, topic: &'static str) -> Option<i64> {
     site.client(|env| async move {
         let (mut wire, request) = (Wire::connect(&env).await, produce(&topic.into(), 1));
         let answer = wire.ask(&request, 12, 5_000).await.unwrap();
@@ -46,12 +46,12 @@ fn write(site: &mut Site, topic: &'static str) -> Option<i64> {
     })
 }
 
-fn rename(site: &mut Site, from: &'static str, to: &'static str) {
+pub fn rename(site: &mut Site, from: &'static str, to: &'static str) {
     site.on_broker(|env| async move { env.disk().rename(from.as_ref(), to.as_ref()).await })
         .unwrap();
 }
 
-fn restart(site: &mut Site) {
+pub fn restart(site: &mut Site) {
     site.kill_and_start();
     wait(site, 3_000);
 }

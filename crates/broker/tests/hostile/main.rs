@@ -51,6 +51,7 @@ mod metadata_damage;
 mod monitors;
 mod mutants;
 mod neighbours;
+mod old_dirs;
 mod old_disks;
 mod old_voters;
 mod one_node;

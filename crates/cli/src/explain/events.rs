@@ -104,7 +104,7 @@ pub(super) const EVENTS: &[Event] = events! {
         "Start all brokers, or lower offsets.topic.replication.factor and transaction.state.log.replication.factor.";
     "journal_blocked" "A log cannot take its records from the journal. It takes no more, and soon the other logs of its directory are slower. Nothing is lost."
         "Repair the disk, then restart the node. Do not delete the journal.";
-    "journal_damaged" "After a crash, the journal is damaged, missing or outdated, or the log directory is older than the journal's disk. The logs get all records that are intact. Records that are known to be lost count as damaged, and in a cluster other replicas restore them."
+    "journal_damaged" "After a crash, the journal is damaged, missing or outdated, or a log directory is older than another disk of its node. The logs get all records that are intact. Records that are known to be lost count as damaged, and in a cluster other replicas restore them."
         "Check the disk. `ottla cluster health` says whether a partition needs you.";
     "journal_dir_formatted" "The directory of ottla.disk.journal.dir is new to this node, and was formatted."
         "Nothing, unless a disk should be mounted there. Then stop the node and mount it.";

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`logs`], `leases` | open, create and delete the logs of a node, one operation at a time for each name |
 //! | [`known`] | which logs the node has had, so that a missing one does not start empty |
+//! | [`generations`] | notices that one log directory is older than another |
 //! | `file_budget` | limits the open files of all logs |
 //! | [`placement`], [`relocation`] | which log directory has a log, and moves between them |
 //! | [`dir`], [`log_dir`] | a log directory: its owner, and the logs in it |
@@ -19,6 +20,7 @@ pub(crate) mod file_budget;
 pub(crate) mod leases;
 pub mod logs;
 
+pub mod generations;
 pub mod known;
 
 pub mod placement;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use env::Disk;
@@ -35,6 +35,8 @@ pub struct DataDir {
     pub ran_out: Arc<Notify>,
     pub pulse: Arc<Pulse>,
     pub space: Arc<Space>,
+    /// The next [generation](super::generations) to store.
+    pub(crate) generation: AtomicU64,
     hangs: AtomicBool,
     has_failed: AtomicBool,
     is_absent: AtomicBool,
@@ -50,6 +52,7 @@ impl DataDir {
             ran_out: Arc::default(),
             pulse: Arc::default(),
             space: Arc::default(),
+            generation: AtomicU64::new(0),
             hangs: AtomicBool::new(false),
             has_failed: AtomicBool::new(id.is_none()),
             is_absent: AtomicBool::new(false),

@@ -17,6 +17,7 @@ struct State {
     /// Those of them that began before the last look.
     old_waits: usize,
     has_progress: bool,
+    progress: u64,
     probed: Probed,
 }
 
@@ -70,6 +71,11 @@ impl Pulse {
         self.state().is_still()
     }
 
+    /// How often records have become durable.
+    pub fn progress(&self) -> u64 {
+        self.state().progress
+    }
+
     pub fn probed(&self) -> Probed {
         self.state().probed
     }
@@ -89,6 +95,7 @@ impl Drop for DiskWait {
         state.waits -= 1;
         state.old_waits -= usize::from(self.looks < state.looks);
         state.has_progress |= self.is_progress;
+        state.progress += u64::from(self.is_progress);
     }
 }
 

@@ -53,6 +53,9 @@ pub const ENDS_IN_DOUBT: &str = "ends-in-doubt";
 /// A file in the first log directory, which says how far each replicated log is committed.
 pub const COMMITTED_ENDS: &str = "committed-ends";
 
+/// A file in the first log directory and in a further one, followed by the id of that one. It shows which is older.
+pub const GENERATION_PREFIX: &str = "generation.";
+
 /// The suffix of a file that is being written.
 pub const TEMPORARY: &str = "tmp";
 /// The suffix of a directory that is being deleted.

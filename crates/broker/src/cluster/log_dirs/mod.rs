@@ -6,6 +6,7 @@
 
 pub(crate) mod assignments;
 pub(crate) mod committed;
+pub(crate) mod generations;
 pub(crate) mod hangs;
 mod journal_disk;
 pub(crate) mod moves;
@@ -54,6 +55,7 @@ pub(crate) async fn open<E: Env>(
     journal_disk::attach(env, config, first, &mut dirs).await;
     let logs = Logs::in_dirs(env.disk().clone(), dirs, config.limits.open_files.logs)
         .recovering_within(config.limits.recovery_bytes);
+    logs.compare_generations().await;
     logs.load_known().await;
     Ok(logs)
 }

@@ -79,6 +79,15 @@ impl Journal {
         self.lock().old_bytes_max = Some(bytes);
     }
 
+    /// Holds all logs, because the log directory `newer` has a later generation. Call this before the files are read.
+    pub(crate) fn set_older_than(&self, newer: &Path, generation: u64) {
+        self.lock().older_than = Some((newer.into(), generation));
+    }
+
+    pub(crate) fn holds_any(&self) -> bool {
+        !self.lock().held.is_empty()
+    }
+
     pub(crate) fn has_ends_in_doubt(&self) -> bool {
         self.lock().has_ends_in_doubt
     }
@@ -166,6 +175,12 @@ impl Journal {
             files.insert(id, file);
         }
         let link = self.compare_links(disk, &mut losses).await;
+        if let Some((newer, generation)) = self.lock().older_than.clone() {
+            // The id differs from that of each generation of a link.
+            let id = Uuid((1 << 64 | u128::from(generation)).to_be_bytes());
+            let loss = Loss::of(&newer, &Reading::nothing(Cause::OutdatedLogs));
+            losses.extend(loss.map(|it| (id, it)));
+        }
         let noted = noted_ids(&listing);
         let verdict = (self.hold_logs(disk, &listing, &losses, &noted, &needed)).await?;
         for id in noted.iter().chain(losses.keys()) {

@@ -48,7 +48,7 @@ pub(super) enum Cause {
     Missing,
     /// It ends before its stored position.
     Outdated,
-    /// The log directory is older than the journal's disk.
+    /// The log directory is older than the journal's disk, or than another log directory.
     OutdatedLogs,
 }
 
@@ -214,7 +214,7 @@ impl Journal {
         }
         let cause = match unknown {
             Some(loss) => loss.to_string(),
-            None => "the log directory is older than the disk of its journal".to_owned(),
+            None => "the log directory is older than another disk of the node".to_owned(),
         };
         let mut verdict = Verdict {
             held,
@@ -304,7 +304,7 @@ impl std::fmt::Display for Loss {
             Cause::Missing => write!(f, "the journal {path} is missing"),
             Cause::Outdated => write!(f, "the journal {path} is older than its log directory"),
             Cause::OutdatedLogs => {
-                write!(f, "the log directory is older than its journal in {path}")
+                write!(f, "the log directory is older than the disk with {path}")
             }
         }
     }

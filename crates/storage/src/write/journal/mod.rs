@@ -126,6 +126,8 @@ struct State {
     old_entries: BTreeMap<String, OldEntries>,
     /// See [`Journal::limit_old_batches`].
     old_bytes_max: Option<usize>,
+    /// Another log directory is newer, and has this [generation](crate::dirs::generations).
+    older_than: Option<(PathBuf, u64)>,
     /// At the start, any log could lack the newest records that an earlier process had synced.
     has_ends_in_doubt: bool,
     /// Entries can be missing between those of a log.
