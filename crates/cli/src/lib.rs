@@ -25,7 +25,6 @@ pub mod explain;
 pub mod group;
 pub mod link;
 pub mod log;
-mod log_metadata;
 pub mod objects;
 pub mod produce;
 pub mod profile;
