@@ -6,13 +6,10 @@ use std::path::PathBuf;
 use admin::connect;
 use admin::output::{self, Output};
 use anyhow::{Context as _, Result};
-use bytes::Bytes;
 use clap::Parser;
 use env::Env as _;
-use records::{ControlRecord, Record};
 use storage::names::{self, parse_segment_file};
-use storage::tools::{DumpOptions, RecordRow, Row, dump};
-use types::{Offset, TimestampMs};
+use storage::tools::{DumpOptions, Row, dump};
 
 use super::Script;
 
@@ -94,8 +91,7 @@ impl DumpLog {
         };
         record.payloads = self.print_data_log && !*is_control;
         if !self.skip_record_metadata {
-            let marker = is_control.then(|| marker(&record)).flatten();
-            return writeln!(out, "{record}{}", marker.unwrap_or_default());
+            return writeln!(out, "{record}");
         }
         let mut start = "| ";
         for (name, bytes) in [("key", &record.key), ("payload", &record.value)] {
@@ -106,22 +102,4 @@ impl DumpLog {
         }
         writeln!(out)
     }
-}
-
-fn marker(row: &RecordRow) -> Option<String> {
-    let record = Record {
-        offset: Offset(row.offset),
-        timestamp: TimestampMs(row.timestamp),
-        key: row.key.clone().map(Bytes::from),
-        value: row.value.clone().map(Bytes::from),
-        headers: Vec::new(),
-    };
-    let ControlRecord::EndTransaction(marker) = ControlRecord::parse(&record).ok()? else {
-        return None;
-    };
-    let result = format!("{:?}", marker.result).to_uppercase();
-    Some(format!(
-        " endTxnMarker: {result} coordinatorEpoch: {}",
-        marker.coordinator_epoch
-    ))
 }

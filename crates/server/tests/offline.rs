@@ -302,6 +302,57 @@ fn kafkas_segments_are_dumped_as_kafka_dumps_them() {
     }
 }
 
+/// `fetches.txt` has the transactions that Kafka has reported as aborted, as `PRODUCER:FIRST_OFFSET`.
+#[test]
+fn a_dump_of_committed_records_leaves_out_what_kafka_calls_aborted() {
+    let dir = kafka_segments().join("t-aborts-0");
+    let fetches = std::fs::read_to_string(dir.join("fetches.txt")).unwrap();
+    let dump = |more: &[&str]| {
+        let args = [
+            "log",
+            "dump",
+            dir.to_str().unwrap(),
+            "--records",
+            "--output",
+            "json",
+        ];
+        run(&[&args[..], more].concat())
+    };
+    let (mut expected, mut open) = (Vec::new(), std::collections::BTreeMap::<_, Vec<_>>::new());
+    for row in dump(&[]).json().as_array().unwrap() {
+        let (text, offset) = (row["text"].as_str().unwrap(), row["offset"].as_i64());
+        let producer = row["producer_id"].to_string();
+        if text.contains("isControl: true") {
+            let offsets = open.remove(&producer).unwrap_or_default();
+            let id = offsets.first().map(|first| format!("{producer}:{first}"));
+            if !fetches
+                .split_whitespace()
+                .any(|it| Some(it) == id.as_deref())
+            {
+                expected.extend(offsets);
+            }
+        } else if text.contains("isTransactional: true") {
+            open.entry(producer).or_default().extend(offset);
+        } else if row["kind"] == "batch" {
+            expected.extend(offset);
+        }
+    }
+    expected.sort_unstable();
+    let committed = dump(&["--committed"]);
+    let undecided = open.values().flatten().count();
+    let note = format!("left out: {undecided} record");
+    assert!(committed.stderr.contains(&note), "{}", committed.stderr);
+    let rows = committed.json();
+    let records = rows
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["kind"] == "record");
+    let offsets = Vec::from_iter(records.map(|it| it["offset"].as_i64().unwrap()));
+    assert_eq!(offsets, expected);
+    assert!(offsets.contains(&0) && !offsets.contains(&3));
+}
+
 #[test]
 fn a_dump_as_json_has_every_record() {
     let dir = kafka_segments().join("t-zstd-0");

@@ -1,17 +1,18 @@
 //! `ottla log dump`
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use admin::exit::{Exit, Failure};
 use admin::formats::to_base64;
-use admin::output::{self, Output, Time, rows};
+use admin::output::{self, Output, Time, counted, rows, tell};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use env::Env;
 use env_tokio::TokioEnv;
 use storage::names::{self, parse_segment_file};
-use storage::tools::{DumpOptions, Row as DumpRow, dump};
+use storage::tools::{Committed, DumpOptions, Row as DumpRow, dump};
 
 use super::dirs::stat;
 
@@ -34,6 +35,9 @@ pub(super) struct Dump {
     /// Also print the keys and values of the records.
     #[arg(long, alias = "print-data-log")]
     payloads: bool,
+    /// Leave out the markers of transactions, and the records of those that these files do not show as committed.
+    #[arg(long)]
+    committed: bool,
 }
 
 rows! {
@@ -71,6 +75,15 @@ rows! {
         key_base64: Option<String>,
         /// Value of a record in base64, with `--payloads`.
         value_base64: Option<String>,
+        /// Headers of a record, with `--payloads`.
+        headers: Option<Vec<DumpHeader>>,
+    }
+    /// A header of a record.
+    struct DumpHeader {
+        /// The key.
+        key: String,
+        /// The value in base64.
+        value_base64: Option<String>,
     }
 }
 
@@ -93,6 +106,10 @@ pub(super) async fn run(env: &TokioEnv, args: &Dump, output: Output) -> Result<E
         payloads: args.payloads,
         ..DumpOptions::default()
     };
+    let mut outcomes = match args.committed {
+        true => outcomes(env, &files).await?,
+        false => BTreeMap::new(),
+    };
     let mut out = BufWriter::new(output::stdout(output));
     let mut failed = None;
     let mut is_first = true;
@@ -108,8 +125,9 @@ pub(super) async fn run(env: &TokioEnv, args: &Dump, output: Output) -> Result<E
                 writeln!(out, "Log starting offset: {base}")?;
             }
         }
+        let mut committed = outcomes.get_mut(&file.parent());
         let sink = |row: DumpRow| {
-            if failed.is_some() {
+            if failed.is_some() || committed.as_mut().is_some_and(|it| !it.selects(&row)) {
                 return;
             }
             let written = if output.is_text() {
@@ -132,7 +150,31 @@ pub(super) async fn run(env: &TokioEnv, args: &Dump, output: Output) -> Result<E
     }
     output::end_of_list(&mut out, output, is_first)?;
     out.flush()?;
+    let undecided: u64 = outcomes.values().map(Committed::undecided).sum();
+    if undecided > 0 {
+        tell!(
+            "left out: {} of transactions whose end these files do not show\n\
+             next: without `--committed`, the dump has them, too",
+            counted(undecided as usize, "record")
+        );
+    }
     Ok(Exit::Ok)
+}
+
+/// How the transactions in these files have ended, by the directory of their log.
+async fn outcomes<'a>(
+    env: &TokioEnv,
+    files: &'a [PathBuf],
+) -> Result<BTreeMap<Option<&'a Path>, Committed>> {
+    let mut outcomes = BTreeMap::<_, Committed>::new();
+    for file in BTreeSet::from_iter(files) {
+        let committed = outcomes.entry(file.parent()).or_default();
+        let reading = dump(env.disk(), file, DumpOptions::default(), |it| {
+            committed.note(&it)
+        });
+        (reading.await).with_context(|| format!("cannot print {}", file.display()))?;
+    }
+    Ok(outcomes)
 }
 
 /// Whether a file has the name of a log file of Kafka or Ottla.
@@ -190,6 +232,13 @@ fn segments(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
+fn header((key, value): &(String, Option<Vec<u8>>)) -> DumpHeader {
+    DumpHeader {
+        key: key.clone(),
+        value_base64: value.as_deref().map(to_base64),
+    }
+}
+
 fn entry(file: &str, row: &DumpRow) -> DumpEntry {
     let blank = |kind: &str| DumpEntry {
         file: file.to_owned(),
@@ -208,6 +257,7 @@ fn entry(file: &str, row: &DumpRow) -> DumpEntry {
         leader_epoch: None,
         key_base64: None,
         value_base64: None,
+        headers: None,
     };
     match row {
         DumpRow::Batch(batch) => {
@@ -234,6 +284,7 @@ fn entry(file: &str, row: &DumpRow) -> DumpEntry {
             sequence: (record.sequence >= 0).then_some(record.sequence),
             key_base64: record.key.as_deref().map(to_base64),
             value_base64: record.value.as_deref().map(to_base64),
+            headers: (record.payloads).then(|| record.headers.iter().map(header).collect()),
             ..blank("record")
         },
         DumpRow::Garbage {

@@ -6,7 +6,10 @@ use std::path::Path;
 
 use env::{Disk, File, IoClass, OpenOptions};
 use records::pointer::Pointer;
-use records::{Batch, BatchHeader, Codec, TimestampType};
+use records::{
+    Batch, BatchHeader, Codec, ControlRecord, EndTransactionMarker, TimestampType,
+    TransactionResult,
+};
 use types::Offset;
 
 use crate::error::StorageError;
@@ -43,6 +46,8 @@ pub struct BatchRow {
     pub position: u64,
     /// Whether the checksum is correct.
     pub is_valid: bool,
+    /// The end of a transaction, if the batch is one.
+    pub marker: Option<EndTransactionMarker>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +61,10 @@ pub struct RecordRow {
     pub value_size: i64,
     /// The sequence number, or -1.
     pub sequence: i32,
-    pub header_keys: Vec<String>,
+    /// The keys of the headers, and their values if requested.
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    /// The end of a transaction, if the record is one.
+    pub marker: Option<EndTransactionMarker>,
     /// The key, if requested.
     pub key: Option<Vec<u8>>,
     /// The value, if requested.
@@ -218,9 +226,16 @@ impl fmt::Display for RecordRow {
             f,
             " sequence: {} headerKeys: [{}]",
             self.sequence,
-            self.header_keys.join(",")
+            Vec::from_iter(self.headers.iter().map(|(key, _)| key.as_str())).join(",")
         )?;
-        if self.payloads {
+        if let Some(marker) = self.marker {
+            let result = match marker.result {
+                TransactionResult::Abort => "ABORT",
+                TransactionResult::Commit => "COMMIT",
+            };
+            let epoch = marker.coordinator_epoch;
+            write!(f, " endTxnMarker: {result} coordinatorEpoch: {epoch}")?;
+        } else if self.payloads {
             if let Some(key) = &self.key {
                 write!(f, " key: {}", String::from_utf8_lossy(key))?;
             }
@@ -332,21 +347,31 @@ async fn dump_segment<D: Disk>(
             continue;
         };
         let valid = source.valid_batch(at, &header).await.map_err(io())?;
+        let is_valid = valid.is_some();
+        let batch = valid.and_then(|bytes| Batch::parse(&bytes).ok());
         sink(Row::Batch(BatchRow {
             header,
             position: at,
-            is_valid: valid.is_some(),
+            is_valid,
+            marker: batch.as_ref().and_then(marker_of),
         }));
-        if options.records
-            && let Some(bytes) = valid
-            && let Ok(batch) = Batch::parse(&bytes)
-        {
+        if let Some(batch) = batch.filter(|_| options.records) {
             dump_records(&batch, options, &mut sink);
         }
         at += header.total_size() as u64;
         expected = header.last_offset();
     }
     Ok(())
+}
+
+fn marker_of(batch: &Batch) -> Option<EndTransactionMarker> {
+    if !batch.header().attributes.is_control() {
+        return None;
+    }
+    match ControlRecord::of_batch(batch) {
+        Ok(ControlRecord::EndTransaction(marker)) => Some(marker),
+        _ => None,
+    }
 }
 
 fn dump_records(batch: &Batch, options: DumpOptions, sink: &mut impl FnMut(Row)) {
@@ -382,9 +407,9 @@ fn dump_records(batch: &Batch, options: DumpOptions, sink: &mut impl FnMut(Row))
             header.base_sequence.plus(view.offset_delta).0
         };
         let kept = |bytes: Option<&[u8]>| bytes.filter(|_| options.payloads).map(<[u8]>::to_vec);
-        let names = view
+        let headers = view
             .headers()
-            .map(|(key, _)| String::from_utf8_lossy(key).into_owned());
+            .map(|(key, value)| (String::from_utf8_lossy(key).into_owned(), kept(value)));
         sink(Row::Record(RecordRow {
             offset: header.offset_of(view.offset_delta).0,
             timestamp_type: header.attributes.timestamp_type(),
@@ -392,7 +417,8 @@ fn dump_records(batch: &Batch, options: DumpOptions, sink: &mut impl FnMut(Row))
             key_size: size(view.key),
             value_size: size(view.value),
             sequence,
-            header_keys: names.collect(),
+            headers: headers.collect(),
+            marker: marker_of(batch),
             key: kept(view.key),
             value: kept(view.value),
             payloads: options.payloads,

@@ -31,7 +31,7 @@ use crate::format::index::SegmentIndex;
 use crate::format::names;
 use crate::format::state::{Mark, SegmentRow};
 use crate::upkeep::round::{Completed, Round};
-use crate::write::failure::{Failure, JobError, is_full, is_starved, step, sync};
+use crate::write::failure::{Failure, JobError, is_full, step, sync};
 use crate::write::tail::{BLOCK, Chunk, Place};
 
 /// The open file of the active segment.
