@@ -5,6 +5,7 @@ mod coordinators;
 mod damaged_leaders;
 mod disks;
 mod min_isr;
+mod node_events;
 mod nodes;
 mod old_disks;
 mod operations;

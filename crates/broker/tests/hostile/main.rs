@@ -27,6 +27,7 @@ mod coordinator;
 mod copies;
 mod cut_links;
 mod damage;
+mod damaged_replicas;
 mod deletions;
 mod disk_troubles;
 mod edited_files;

@@ -8,7 +8,9 @@ use types::ErrorCode;
 use crate::connections::waits_after_resets;
 use crate::coordinator::{told_of_a_commit_under_way, told_of_the_last_commit};
 use crate::nodes::{Nodes, founder};
-use crate::{bad_input, founding, full_disk, queues, quorum, replication, snapshots};
+use crate::{
+    bad_input, damaged_replicas, founding, full_disk, queues, quorum, replication, snapshots,
+};
 
 /// Runs a test with an active bug.
 fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
@@ -26,11 +28,11 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-1a254", founding::damage_allows_a_founding_only_before_the_first_one),
     ("OWN-1a4cb", founding::the_last_voter_starts_although_a_node_names_an_old_leader),
     ("OWN-1b9fb", quorum::a_late_heartbeat_of_its_predecessor_only_delays_a_node),
-    ("OWN-1f3f6d", replication::a_damaged_leader_admits_no_follower_that_it_cannot_compare),
+    ("OWN-1f3f6d", damaged_replicas::a_damaged_leader_admits_no_follower_that_it_cannot_compare),
     ("OWN-2009c2", crate::revocations::a_login_that_began_before_the_users_were_loaded_is_not_called_wrong),
     ("OWN-24e", quorum::a_removed_voter_leads_if_only_it_has_its_removal),
     ("OWN-276", founding::a_crash_at_any_time_of_the_founding_only_delays_it),
-    ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),
+    ("OWN-30", damaged_replicas::the_last_eligible_replica_without_its_log_does_not_lead),
     ("OWN-4bacd", replication::a_replica_that_starts_anew_recognises_retries_of_deleted_batches),
     ("OWN-8e35d6", crate::followers::a_follower_goes_on_while_its_log_start_moves),
     ("OWN-absent-starts-empty", crate::absent_dirs::an_only_replica_waits_for_its_directory),
@@ -67,7 +69,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-spare-capacity", crate::rewriting::a_batch_that_is_compressed_again_frees_its_plain_records),
     ("OWN-searches", crate::answers::few_searches_by_time_run_at_once),
     ("OWN-openings", crate::opening::a_log_that_waits_to_be_opened_needs_little_memory),
-    ("CMP-repair", crate::replication::a_repair_brings_no_deleted_key_back),
+    ("CMP-repair", crate::damaged_replicas::a_repair_brings_no_deleted_key_back),
     ("REP-cut-off", crate::cut_links::a_leader_that_is_cut_off_serves_only_its_committed_records),
     ("REP-cut-off/b", crate::cut_links::a_consumer_with_a_session_is_sent_to_another_broker),
     ("REP-cut-off/c", crate::cut_links::a_follower_that_is_cut_off_sends_its_rack_to_the_leader),
@@ -121,7 +123,7 @@ const OWN: &[(&str, fn())] = &[
     ("SHR-slow", queues::new_records_do_not_wait_long_for_the_disk_of_another_partition),
     ("CMP-restless", crate::compaction::old_timestamps_do_not_close_a_segment_at_each_check),
     ("SHR-epoch", queues::a_leader_that_has_missed_another_leader_reads_the_state_again),
-    ("STO-42", replication::a_damaged_leader_resigns_and_repairs_its_log),
+    ("STO-42", damaged_replicas::a_damaged_leader_resigns_and_repairs_its_log),
     ("WIR-03", crate::quotas::a_consumer_gets_batches_that_are_larger_than_its_quota),
     ("WIR-04", replication::a_throttled_reassignment_does_not_slow_consumers),
     ("WIR-05", crate::quotas::a_consumer_gets_batches_that_are_larger_than_its_quota),
@@ -181,7 +183,7 @@ fn planted_bugs_give_the_wrong_results_that_they_describe() {
     assert_ne!(listed, ErrorCode::NONE);
     let removed = with("OTT-a", replication::answer_of_a_removed_leader);
     assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    let admits = replication::a_damaged_leader_admits_no_follower_that_it_cannot_compare;
+    let admits = damaged_replicas::a_damaged_leader_admits_no_follower_that_it_cannot_compare;
     assert!(with("OTT-hidden-epoch", || std::panic::catch_unwind(admits)).is_err());
     let [_, second, ..] = with("OTT-overtake", replication::answers_to_first_batches);
     assert_eq!(second, ErrorCode::NONE);

@@ -10,7 +10,7 @@ use crate::site::Site;
 fn take_snapshot(site: &mut Site, dir: &str) {
     let files = site.files().into_iter().filter_map(|path| {
         let to = Path::new("/snapshot").join(Path::new(&path).strip_prefix(dir).ok()?);
-        Some((to, site.world.visible_bytes(site.broker, path.as_ref())?))
+        Some((to, site.bytes_of(&path)?))
     });
     let files = Vec::from_iter(files);
     site.on_broker(|env| async move {

@@ -241,6 +241,10 @@ impl Site {
         self.world.env(self.broker).disk().clone()
     }
 
+    pub fn bytes_of(&self, path: &str) -> Option<bytes::Bytes> {
+        self.world.visible_bytes(self.broker, path.as_ref())
+    }
+
     /// Kills the broker's process.
     pub fn kill(&mut self) {
         self.world.kill(self.broker);

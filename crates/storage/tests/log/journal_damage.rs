@@ -203,12 +203,11 @@ fn batches_beyond_the_memory_of_a_start_are_read_again_and_repaired() {
         let (log, found) = now(logs.open(common::identity(), settings(), Wall(0)))?;
         assert_eq!((found.log_end, &found.faulty[..]), (NextOffset(4), &[][..]));
         drop(log);
-        assert_complete(&disk, &story);
-        Ok::<_, StorageError>(())
+        Ok::<_, StorageError>(disk)
     };
-    open(0, &[]).unwrap();
+    assert_complete(&open(0, &[]).unwrap(), &story);
     for harm in 0..checks::HARMS.len() {
-        (0..15).for_each(|block| open(harm, &[block]).unwrap());
+        (0..15).for_each(|block| assert_complete(&open(harm, &[block]).unwrap(), &story));
     }
     // The first group is in memory, and the last is not.
     open(1, &[0, 1]).unwrap();

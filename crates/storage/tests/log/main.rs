@@ -12,6 +12,7 @@ mod compaction;
 mod compaction_faults;
 mod costs;
 mod crash_enumerator;
+mod damaged_files;
 mod damaged_sectors;
 mod deferred;
 mod deleted_producers;
