@@ -438,8 +438,18 @@ impl Worker {
 }
 
 /// Collects the fields of what the nodes log.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Lines(pub Arc<Mutex<Vec<String>>>);
+
+impl Default for Lines {
+    fn default() -> Lines {
+        // While only one subscriber exists, the first thread that reaches an event decides whether anybody wants it.
+        // That can be the thread of another test, which has none.
+        static SECOND: std::sync::OnceLock<tracing::Dispatch> = std::sync::OnceLock::new();
+        SECOND.get_or_init(|| tracing::Dispatch::new(Lines(Arc::default())));
+        Lines(Arc::default())
+    }
+}
 
 impl Subscriber for Lines {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
