@@ -13,6 +13,10 @@ use admin::output::Output;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
+pub use self::dump::DumpEntry;
+pub use self::repair::RepairedLog;
+pub use self::verify::VerifiedLog;
+
 /// Print, verify and repair log files. No broker is needed.
 #[derive(Debug, Args)]
 pub struct LogArgs {
