@@ -11,6 +11,7 @@
 //! | `cache` | keeps parsed schemas, within a budget |
 //! | `submission`, `contract` | the body of a request, and its metadata |
 //! | `state`, `records` | what is in memory, and what is in the topic |
+//! | `catalog` | moves schemas between clusters, for backups |
 //! | `validation` | checks the records that a broker receives |
 //!
 //! Invariants:
@@ -22,6 +23,7 @@
 mod analysis;
 mod cache;
 mod call;
+mod catalog;
 mod contract;
 mod delete;
 mod import;
@@ -56,6 +58,7 @@ use crate::{Request, Response, Transport};
 
 pub use self::cache::PARSED_BYTES_MAX;
 pub use self::call::check_subject;
+pub use self::catalog::{Catalog, Merge};
 pub use self::rights::{Rights, Unrestricted, resource_of, topic_of};
 pub use self::settings::check_setting;
 pub use self::status::Status;
@@ -72,6 +75,9 @@ pub const BODY_BYTES_MAX: usize = 4 * SCHEMA_BYTES_MAX;
 
 /// How long a finding that no other registry runs stays valid.
 const OWNER_CHECK_PERIOD: Duration = Duration::from_secs(2);
+
+/// How long the transaction of a [`Merge`] may take.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How the service creates its topic, and how much it keeps in memory.
 #[derive(Clone, Debug, Default)]
@@ -109,15 +115,7 @@ impl<E: Env> Service<E> {
     /// wait for the cluster takes at most the client's timeout.
     #[must_use]
     pub fn start(client: &Client<E>, options: ServiceOptions) -> Service<E> {
-        let mut config = client.config().clone();
-        config.producer.request_bytes_max = BODY_BYTES_MAX;
-        let client = Client::with_config(client.env(), config);
-        let mut table = TableOptions::new(TOPIC, TRANSACTIONAL_ID);
-        table.topic = (table.topic)
-            .config("max.message.bytes", (2 * BODY_BYTES_MAX).to_string())
-            .config("unclean.leader.election.enable", "false");
-        table.topic.replication_factor = options.replication_factor;
-        table.topic.configs.extend(options.topic_configs);
+        let (client, table) = table_of(client, &options);
         Service {
             env: client.env().clone(),
             table: Table::open(&client, table),
@@ -222,6 +220,19 @@ impl<E: Env> Transport for Service<E> {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
         Box::pin(async move { Ok(self.handle(&request, &Unrestricted).await) })
     }
+}
+
+/// The client and the options with which every writer opens the topic.
+fn table_of<E: Env>(client: &Client<E>, options: &ServiceOptions) -> (Client<E>, TableOptions) {
+    let mut config = client.config().clone();
+    config.producer.request_bytes_max = BODY_BYTES_MAX;
+    let mut table = TableOptions::new(TOPIC, TRANSACTIONAL_ID);
+    table.topic = (table.topic)
+        .config("max.message.bytes", (2 * BODY_BYTES_MAX).to_string())
+        .config("unclean.leader.election.enable", "false");
+    table.topic.replication_factor = options.replication_factor;
+    table.topic.configs.extend(options.topic_configs.clone());
+    (Client::with_config(client.env(), config), table)
 }
 
 fn entries(state: &State, changes: &[Change]) -> Result<Vec<Entry>, Problem> {

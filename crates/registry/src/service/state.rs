@@ -290,7 +290,7 @@ impl State {
         })
     }
 
-    fn replay(&mut self, key_bytes: &[u8], value: Option<&[u8]>) -> Result<(), String> {
+    pub fn replay(&mut self, key_bytes: &[u8], value: Option<&[u8]>) -> Result<(), String> {
         let key = Key::decode(key_bytes)?;
         if key.encode().is_some_and(|ours| ours != key_bytes) {
             let spelling = (key.clone(), Bytes::copy_from_slice(key_bytes));
