@@ -61,6 +61,17 @@ fn a_backup_of_format_2_is_restored() {
 }
 
 #[test]
+fn an_encrypted_backup_with_a_queue_and_schemas_is_restored() {
+    let (dir, expected) = unpack("backup-2/backup");
+    let [backup, key] = ["backup", "backup.key"].map(|it| dir.join(it).display().to_string());
+    let node = start(dir);
+    run(&["backup", "verify", &backup, "--key-file", &key]).expect(0);
+    node.ask(&["backup", "restore", &backup, "--key-file", &key])
+        .expect(0);
+    expected.iter().for_each(|it| await_rows(&node, it));
+}
+
+#[test]
 fn tiered_and_diskless_topics_after_a_kill() {
     opens_whole("objects-1/one-killed");
 }

@@ -2,8 +2,8 @@
 //!
 //! One rule gives the order: a position is read before the records that it stands for. Otherwise a restored application
 //! would skip input whose results are not in the backup. Positions are the offsets of groups, and records in compacted
-//! topics. So the offsets come first, then the list of topics, the ends of compacted topics, and the other ends.
-//! The end of the schemas comes last, so that no record in the backup lacks its schema.
+//! topics. So the offsets come first, then the list of topics, and then their ends in the order of [`Stage`].
+//! The schemas come last, so that no record in the backup lacks its schema.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,17 +23,15 @@ use metadata::configs::MIN_INSYNC_REPLICAS;
 use metadata::links::SEALED_BY;
 use protocol::Str;
 use registry::service::TOPIC as SCHEMAS_TOPIC;
-use types::ErrorCode;
 
 use super::download::Download;
 use super::loss::{self, Expected, Loss};
-use super::manifest::{
-    self, CHUNKS, Chunk, Committed, Configs, Damaged, Group, Manifest, Quota, Rule, Topic,
-};
+use super::manifest::{self, CHUNKS, Configs, Damaged, Manifest, Quota, Rule, Topic};
 use super::restore::is_loading;
+use super::running::Run;
 use super::store::{Location, Store};
 use super::stored::Listed;
-use super::{Part, leader, moment, older};
+use super::{Part, groups, leader, moment, older, schemas, visible};
 
 /// Kafka's numbers for where a setting comes from.
 const OF_TOPIC: i8 = 1;
@@ -51,9 +49,11 @@ const COMPACTION_KEYS: [&str; 3] = [
 
 /// Make a backup of a running cluster.
 ///
-/// It has the committed records and the settings of topics, the offsets and settings of groups, the defaults of all
-/// brokers, quotas and ACLs. It has no passwords. Records that the newest backup in the location has are not copied
-/// again.
+/// It has the committed records and the settings of topics, their schemas, the positions and settings of consumer
+/// groups and share groups, the defaults of all brokers, quotas and ACLs. It has no passwords. Records that the newest
+/// backup in the location has are not copied again.
+///
+/// It fails if the user cannot see all topics and groups that it is asked for.
 ///
 /// The exit code is 3 if the backup was made, but lacks something: for example records behind an open transaction, or
 /// behind a damaged batch. The messages say what.
@@ -99,10 +99,15 @@ rows! {
 }
 
 pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
+    schemas::check_not_skipped(&args.topic, &args.skip)?;
     let store = args.location.open()?;
-    let (created, losses) = args
-        .connect
-        .stream(async |env, options| create(&mut Admin::new(&env, options), &store, args).await)?;
+    let (created, losses) = args.connect.stream(async |env, options| {
+        let (admin, ids) = (&mut Admin::new(&env, options), Manifest::ids(&store).await?);
+        let run = Run::new(ids.last())?;
+        run.begin(&store).await?;
+        let created = create(admin, &store, (&run, &ids), args);
+        run.during(&store, created).await
+    })?;
     let it = &created.backup;
     let text = format!(
         "backup {} has {} of {}, {} and {}\n{} of its {} are new",
@@ -121,10 +126,10 @@ pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
 async fn create(
     admin: &mut Admin<TokioEnv>,
     store: &Store,
+    (run, ids): (&Run, &[String]),
     args: &Create,
 ) -> Result<(Created, BTreeSet<Loss>)> {
-    let ids = Manifest::ids(store).await?;
-    let previous = newest(store, &ids, args.full).await?;
+    let previous = newest(store, ids, args.full).await?;
     let cluster = admin.describe_cluster(false).await;
     let cluster = cluster.map_err(|it| Failure::client("describing the cluster", &it))?;
     let mut manifest = Manifest {
@@ -134,7 +139,7 @@ async fn create(
         ..Manifest::default()
     };
     let all = moment::topics(admin).await?;
-    check_named(&all, &args.topic)?;
+    check_visible(admin, &all, args).await?;
     let mut expected = Expected {
         first_ids: args.ids(&all),
         ..Expected::default()
@@ -147,12 +152,17 @@ async fn create(
     add_parts(admin, &mut manifest, &args.skip).await?;
     let (_, mut previous) = previous.filter(|_| !args.full).unwrap_or_default();
     // Another file may be one that `--full` was run for.
-    let mut stored: BTreeSet<_> = previous.chunks().map(Chunk::name).collect();
-    let files = store.list(CHUNKS).await?;
-    stored.retain(|name| files.binary_search(name).is_ok());
+    let (files, mut stored) = (store.list(CHUNKS).await?, BTreeSet::new());
+    for chunk in previous.chunks() {
+        if chunk.is_stored(store, &files).await? {
+            stored.insert((chunk.sha256.clone(), chunk.file.clone()));
+        }
+    }
     let download = Download {
         store,
+        run,
         stored: RefCell::new(stored),
+        of_connect: RefCell::default(),
         written_bytes: Cell::new(0),
         progress: RefCell::new(Progress::new("copied", false)),
     };
@@ -170,9 +180,16 @@ async fn create(
     let wanted = all.iter().filter(|it| args.wants(&it.name));
     expected.starts = moment::starts(admin, wanted.collect()).await?;
     if !args.skip.contains(&Part::Groups) {
-        manifest.groups = groups(admin, args).await.map_err(unread("groups"))?;
+        let groups = groups::read(admin, |it| args.wants(it), args.topic.is_empty());
+        manifest.groups = groups.await.map_err(unread("groups"))?;
     }
-    let topics = topics_and_ends(admin, args, &mut expected).await?;
+    let all = moment::topics(admin).await?;
+    // A hidden topic that is new since the first check can have the results of the groups.
+    if args.wants_all() {
+        visible::check_topics(admin, &all, |it| args.wants(it)).await?;
+    }
+    let of_connect = download.of_connect.take();
+    let topics = topics_and_ends(admin, all.clone(), &of_connect, args, &mut expected).await?;
     manifest.topics = download
         .topics(admin, topics, &expected.ends, &previous.topics)
         .await?;
@@ -180,12 +197,17 @@ async fn create(
         expected.first_ids.is_empty() || !manifest.topics.is_empty(),
         "no backup was made: all topics were deleted meanwhile"
     );
+    if !args.topic.is_empty()
+        && !manifest.topics.is_empty()
+        && manifest.registry().is_none()
+        && !args.skip.contains(&Part::Schemas)
+    {
+        schemas::save_excerpt(admin, store, &mut manifest, &all).await?;
+    }
     manifest.losses = expected.losses(&mut manifest);
-    let elsewhere = older::losses(admin, store, &ids, &manifest).await?;
+    let elsewhere = older::losses(admin, store, ids, &manifest).await?;
     manifest.losses.extend(elsewhere);
-    let present = manifest::check_present(store, manifest.chunks()).await;
-    present.context("no backup was made (has `ottla backup prune` run meanwhile?)")?;
-    let id = manifest.save(store, ids.last()).await?;
+    let id = commit(store, run, &manifest, ids.last()).await?;
     expected.tell_of_gone_topics(&manifest);
     let created = Created {
         backup: Listed::of(id, &manifest),
@@ -194,28 +216,77 @@ async fn create(
     Ok((created, manifest.losses))
 }
 
+/// Writes the manifest, and returns its id if the store has shown that it has the whole backup.
+async fn commit(
+    store: &Store,
+    run: &Run,
+    manifest: &Manifest,
+    newest: Option<&String>,
+) -> Result<String> {
+    let check_marker = async || {
+        let what = format!(
+            "{store} has lost the marker of this command; if the command stood still for a while, `ottla backup \
+             prune` has taken it for killed"
+        );
+        let failure = Failure::new(Exit::Failed, what).next("run it again");
+        ensure!(run.has_marker(store).await?, failure);
+        Ok(())
+    };
+    check_marker().await.context("no backup was made")?;
+    let present = manifest::check_present(store, manifest.chunks()).await;
+    present.context("no backup was made")?;
+    let id = manifest.save(store, newest).await?;
+    let checked = async {
+        check_marker().await?;
+        Manifest::load(store, &id).await?;
+        let is_listed = Manifest::ids(store).await?.contains(&id);
+        ensure!(is_listed, "{store} does not list it");
+        Ok(())
+    };
+    // The manifest stays in any case: `prune` may have kept it in place of the older ones.
+    (checked.await).with_context(|| format!("backup {id} may be incomplete"))?;
+    Ok(id)
+}
+
+/// The order in which the ends of topics are read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    /// The positions of Connect's sources, whose results can be in compacted topics.
+    ConnectOffsets,
+    NamedOffsets,
+    Compacted,
+    Other,
+    Schemas,
+}
+
 /// Lists the topics in the order in which they are copied. Adds their ids and ends to `expected`.
 async fn topics_and_ends(
     admin: &mut Admin<TokioEnv>,
+    all: Vec<client::Topic>,
+    of_connect: &BTreeSet<String>,
     args: &Create,
     expected: &mut Expected,
 ) -> Result<Vec<Described>> {
-    let all = moment::topics(admin).await?;
     expected.last_ids = args.ids(&all);
     let mut topics = chosen(admin, all, args).await?;
+    let stage = |(topic, saved): &Described| match &*topic.name {
+        SCHEMAS_TOPIC => Stage::Schemas,
+        _ if !saved.is_compacted() => Stage::Other,
+        name if of_connect.contains(name) => Stage::ConnectOffsets,
+        // A topic that was empty a moment ago has only its name to go by.
+        name if name.ends_with("offsets") => Stage::NamedOffsets,
+        _ => Stage::Compacted,
+    };
     // Kafka Streams deletes the records of its repartition topics soon after it has read them.
-    topics.sort_by_key(|(topic, it)| (!it.is_compacted(), !topic.name.ends_with("-repartition")));
-    let until = admin.cluster().now().after(args.wait);
-    for alike in topics.chunk_by(|a, b| a.1.is_compacted() == b.1.is_compacted()) {
-        let alike = alike.iter().map(|(topic, _)| topic);
-        let alike = alike.filter(|it| it.name != SCHEMAS_TOPIC).collect();
+    topics.sort_by_key(|it| (stage(it), !it.0.name.ends_with("-repartition")));
+    let mut until = admin.cluster().now().after(args.wait);
+    for alike in topics.chunk_by(|a, b| stage(a) == stage(b)) {
+        if stage(&alike[0]) == Stage::Schemas {
+            until = admin.cluster().now().after(args.wait);
+        }
+        let alike = alike.iter().map(|(topic, _)| topic).collect();
         let ends = moment::ends(admin, alike, until, &mut expected.held_back).await?;
         expected.ends.extend(ends);
-    }
-    if let Some((schemas, _)) = topics.iter().find(|(it, _)| it.name == SCHEMAS_TOPIC) {
-        let until = admin.cluster().now().after(args.wait);
-        let end = moment::ends(admin, vec![schemas], until, &mut expected.held_back).await?;
-        expected.ends.extend(end);
     }
     Ok(topics)
 }
@@ -265,18 +336,35 @@ fn check_same_cluster(
     bail!(Failure::new(Exit::Precondition, what).next(next))
 }
 
-fn check_named(topics: &[client::Topic], names: &[String]) -> Result<()> {
-    if let Some(name) = (names.iter()).find(|name| topics.iter().all(|it| *it.name != ***name)) {
-        let what = format!("there is no topic `{name}`, or it is internal");
+async fn check_visible(
+    admin: &mut Admin<TokioEnv>,
+    topics: &[client::Topic],
+    args: &Create,
+) -> Result<()> {
+    if let Some(name) = (args.topic.iter()).find(|name| topics.iter().all(|it| *it.name != ***name))
+    {
+        let what =
+            format!("there is no topic `{name}`, it is internal, or this user may not describe it");
         bail!(Failure::new(Exit::NotFound, what).next("`ottla topic list` shows the topics"));
+    }
+    if args.wants_all() {
+        visible::check_topics(admin, topics, |it| args.wants(it)).await?;
+    }
+    if !args.skip.contains(&Part::Groups) {
+        visible::check_groups(admin).await?;
     }
     Ok(())
 }
 
 impl Create {
+    fn wants_all(&self) -> bool {
+        self.topic.is_empty() && !self.skip.contains(&Part::Topics)
+    }
+
     fn wants(&self, topic: &str) -> bool {
-        !self.skip.contains(&Part::Topics)
-            && (self.topic.is_empty() || self.topic.iter().any(|it| it == topic))
+        let is_skipped = self.skip.contains(&Part::Topics)
+            || (topic == SCHEMAS_TOPIC && self.skip.contains(&Part::Schemas));
+        !is_skipped && (self.topic.is_empty() || self.topic.iter().any(|it| it == topic))
     }
 
     /// The ids of the wanted topics, by their names.
@@ -387,51 +475,12 @@ async fn add_parts(
         }
     }
     if !skip.contains(&Part::Acls) {
-        manifest.acls = match admin.list_acls().await {
-            Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Vec::new(),
-            acls => acls.map_err(unread("acls"))?.iter().map(Rule::of).collect(),
-        };
+        let acls = visible::acls(admin).await.map_err(unread("acls"))?;
+        manifest.acls = acls.iter().map(Rule::of).collect();
         let users = admin.list_users().await.map_err(unread("acls"))?;
         manifest.users = users.keys().map(Str::to_string).collect();
     }
     Ok(())
-}
-
-/// The groups that have offsets in the wanted topics.
-async fn groups(
-    admin: &mut Admin<TokioEnv>,
-    args: &Create,
-) -> client::Result<BTreeMap<String, Group>> {
-    let mut groups = BTreeMap::new();
-    for listed in moment::groups(admin).await? {
-        let id = &listed.group_id;
-        if listed.group_type.eq_ignore_ascii_case("share") {
-            tell!("the share group {} is left out", output::printable(id));
-            continue;
-        }
-        let mut group = Group::default();
-        for (at, committed) in admin.group_offsets(id, None).await? {
-            if args.wants(&at.topic) {
-                let committed = committed?;
-                group.offsets.push(Committed {
-                    topic: at.topic.to_string(),
-                    partition: at.partition,
-                    offset: committed.offset.0,
-                    metadata: committed.metadata.to_string(),
-                });
-            }
-        }
-        if group.offsets.is_empty() {
-            continue;
-        }
-        group.configs = match configs(admin, ResourceKind::Group, id).await {
-            // Groups have settings since Kafka 4.0.
-            Err(error) if error.code() == Some(ErrorCode::INVALID_REQUEST) => Configs::new(),
-            entries => values(&entries?, |it| it.config_source == OF_GROUP),
-        };
-        groups.insert(id.to_string(), group);
-    }
-    Ok(groups)
 }
 
 pub(super) async fn configs(
@@ -448,7 +497,7 @@ pub(super) async fn configs(
 }
 
 /// Brokers send no values of secrets.
-fn values(entries: &[ConfigEntry], is_wanted: impl Fn(&ConfigEntry) -> bool) -> Configs {
+pub(super) fn values(entries: &[ConfigEntry], is_wanted: impl Fn(&ConfigEntry) -> bool) -> Configs {
     let wanted = entries.iter().filter(|it| is_wanted(it));
     wanted
         .filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())))

@@ -20,6 +20,8 @@ use types::{ErrorCode, Uuid};
 
 use super::create::Described;
 use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, Topic, decode, sha256};
+use super::running::Run;
+use super::schemas::Named;
 use super::store::Store;
 use super::{in_parallel, leader};
 
@@ -31,8 +33,11 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// What the partitions of a backup have in common.
 pub(super) struct Download<'a> {
     pub store: &'a Store,
-    /// The names of the chunks that need not be written.
-    pub stored: RefCell<BTreeSet<String>>,
+    pub run: &'a Run,
+    /// The chunks that need not be written, by their checksums and the names of their files.
+    pub stored: RefCell<BTreeSet<(String, Option<String>)>>,
+    /// The compacted topics whose keys look like those under which Kafka Connect stores the offsets of sources.
+    pub of_connect: RefCell<BTreeSet<String>>,
     pub written_bytes: Cell<u64>,
     pub progress: RefCell<Progress>,
 }
@@ -41,6 +46,8 @@ struct Source<'a> {
     at: TopicPartition,
     topic_id: Uuid,
     is_compacted: bool,
+    /// How long the broker keeps a tombstone.
+    delete_retention_ms: i64,
     /// A last stable offset. `None` for the one that the partition has when its copy begins.
     end: Option<i64>,
     /// An earlier copy.
@@ -60,6 +67,8 @@ impl Download<'_> {
         let (mut sources, mut copies) = (Vec::new(), BTreeMap::new());
         for (topic, saved) in topics {
             let is_compacted = saved.is_compacted();
+            let delete_retention_ms = saved.configs.get("delete.retention.ms");
+            let delete_retention_ms = delete_retention_ms.and_then(|it| it.parse().ok());
             let before = previous.get(&*topic.name);
             let before = before.filter(|it| it.id == saved.id && it.is_compacted() == is_compacted);
             for (place, number) in topic.partitions.keys().enumerate() {
@@ -69,6 +78,7 @@ impl Download<'_> {
                     at,
                     topic_id: topic.id,
                     is_compacted,
+                    delete_retention_ms: delete_retention_ms.unwrap_or(0),
                     previous: before.and_then(|it| it.partitions.get(place)),
                 });
             }
@@ -131,7 +141,9 @@ impl Download<'_> {
                 end => (find(admin, OffsetSpec::Latest).await?).min(end.unwrap_or(i64::MAX)),
             };
             let copied = self.try_from(admin, &source, start..end).await;
-            if let Some(partition) = copied.with_context(|| format!("cannot copy {at}"))? {
+            let copied = copied.with_context(|| format!("cannot copy {at}"))?;
+            let is_last = tried + 1 == TRIES;
+            if let Some(partition) = copied.filter(|it| is_last || !it.may_lack_tombstones) {
                 return Ok(partition);
             }
             source.previous = None;
@@ -150,10 +162,9 @@ impl Download<'_> {
             start,
             end: start,
             last_epoch: -1,
-            last_crc: 0,
-            chunks: Vec::new(),
             unreadable: Some(Vec::new()),
-            missed_end: None,
+            begun_ms: now_ms(),
+            ..Partition::default()
         };
         if let Some(previous) = source.previous
             && self.is_usable(previous, start, end)
@@ -169,9 +180,18 @@ impl Download<'_> {
             partition.unreadable = Some(unreadable.map(|it| it.start.max(start)..it.end).collect());
             (partition.end, partition.last_epoch) = (previous.end, previous.last_epoch);
             partition.last_crc = previous.last_crc;
+            partition.begun_ms = previous.begun_ms;
+            partition.may_lack_tombstones = previous.may_lack_tombstones;
         }
-        let is_whole = self.extend(admin, source, &mut partition, end);
-        Ok(is_whole.await?.then_some(partition))
+        if !self.extend(admin, source, &mut partition, end).await? {
+            return Ok(None);
+        }
+        // Compaction removes a record before its tombstone. So none is missed if the log still has all copied records.
+        if partition.may_lack_tombstones {
+            let left = count(admin, source, start..partition.end).await;
+            partition.may_lack_tombstones = left != Some(partition.records());
+        }
+        Ok(Some(partition))
     }
 
     fn is_usable(&self, previous: &Partition, start: i64, end: i64) -> bool {
@@ -179,7 +199,8 @@ impl Download<'_> {
         (previous.start..previous.end).contains(&start)
             && previous.end <= end
             && previous.unreadable.is_some()
-            && needed.all(|it| self.stored.borrow().contains(&it.name()))
+            && needed
+                .all(|it| (self.stored.borrow()).contains(&(it.sha256.clone(), it.file.clone())))
     }
 
     /// A chunk must not have deleted records, so the one in which the log now starts is written again. Its records
@@ -196,7 +217,8 @@ impl Download<'_> {
         if batches.is_empty() {
             return Ok(None);
         }
-        self.save(&batches, start..cut.end).await.map(Some)
+        let rest = self.save(&batches, start..cut.end, cut.schemas.clone());
+        rest.await.map(Some)
     }
 
     /// Adds the records up to `end`, or up to a damaged batch. Returns whether the log still fits to `partition`.
@@ -208,7 +230,7 @@ impl Download<'_> {
         mut end: i64,
     ) -> Result<bool> {
         let mut batches = Vec::new();
-        let mut size = 0;
+        let (mut size, mut named) = (0, Named::default());
         let mut chunk_start = partition.end;
         while partition.end < end {
             let position = (partition.end, partition.last_epoch);
@@ -224,7 +246,14 @@ impl Download<'_> {
                     }
                     _ => return Ok(false),
                 };
-            for batch in committed(data, partition, &mut end, source.is_compacted)? {
+            let read = committed(data, partition, &mut end, source.is_compacted, &mut named)?;
+            let has_records = size > 0 || !partition.chunks.is_empty();
+            let is_late = now_ms() - partition.begun_ms >= source.delete_retention_ms;
+            partition.may_lack_tombstones |= read.has_gap && has_records && is_late;
+            if source.is_compacted && read.batches.first().is_some_and(is_of_connect) {
+                (self.of_connect.borrow_mut()).insert(source.at.topic.to_string());
+            }
+            for batch in read.batches {
                 let records = u64::from(batch.header().records_count.unsigned_abs());
                 let bytes = batch.bytes().len();
                 self.progress.borrow_mut().add(records, bytes as u64);
@@ -237,37 +266,93 @@ impl Download<'_> {
                 break;
             }
             if size >= CHUNK_BYTES {
-                let chunk = self.save(&batches, chunk_start..partition.end).await?;
-                partition.chunks.push(chunk);
+                let named = std::mem::take(&mut named).into_listed();
+                let chunk = self.save(&batches, chunk_start..partition.end, named);
+                partition.chunks.push(chunk.await?);
                 (batches, size, chunk_start) = (Vec::new(), 0, partition.end);
             }
         }
         if size > 0 {
-            let chunk = self.save(&batches, chunk_start..partition.end).await?;
-            partition.chunks.push(chunk);
+            let chunk = self.save(&batches, chunk_start..partition.end, named.into_listed());
+            partition.chunks.push(chunk.await?);
         }
         Ok(true)
     }
 
-    async fn save(&self, batches: &[Batch], offsets: Range<i64>) -> Result<Chunk> {
+    async fn save(
+        &self,
+        batches: &[Batch],
+        offsets: Range<i64>,
+        schemas: Option<Named>,
+    ) -> Result<Chunk> {
         let parts: Vec<&[u8]> = batches.iter().map(|it| &it.bytes()[..]).collect();
         let bytes = Bytes::from(parts.concat());
         let headers = || batches.iter().map(Batch::header);
-        let chunk = Chunk {
+        let mut chunk = Chunk {
             sha256: sha256(&bytes),
+            file: None,
+            schemas,
             start: offsets.start,
             end: offsets.end,
             records: (headers().map(|it| u64::from(it.records_count.unsigned_abs()))).sum(),
             bytes: bytes.len() as u64,
             oldest_ms: headers().map(|it| it.max_timestamp.0).min().unwrap_or(-1),
         };
-        if !self.stored.borrow().contains(&chunk.name()) {
-            self.store.put(CHUNKS, chunk.name(), bytes).await?;
-            self.stored.borrow_mut().insert(chunk.name());
-            self.written_bytes.update(|sum| sum + chunk.bytes);
+        let from = (chunk.sha256.clone(), None);
+        let stored = self.stored.borrow().range(from..).next().cloned();
+        if let Some((_, file)) = stored.filter(|it| it.0 == chunk.sha256) {
+            return Ok(Chunk { file, ..chunk });
         }
+        chunk.file = Some(self.run.new_file()?);
+        let bytes = self.store.encrypted(&chunk.name(), bytes)?;
+        self.store.put(CHUNKS, chunk.name(), bytes).await?;
+        (self.stored.borrow_mut()).insert((chunk.sha256.clone(), chunk.file.clone()));
+        self.written_bytes.update(|sum| sum + chunk.bytes);
         Ok(chunk)
     }
+}
+
+/// The wall clock also runs while the machine sleeps.
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+/// Connect's keys are `["CONNECTOR", {PARTITION}]`. Old workers put that into the field `payload`.
+fn is_of_connect(batch: &Batch) -> bool {
+    let key = decode(batch).and_then(|(_, mut records)| records.next()?.ok()?.key);
+    let key = key.and_then(|it| serde_json::from_slice::<serde_json::Value>(&it).ok());
+    key.is_some_and(|key| {
+        let key = key.get("payload").unwrap_or(&key);
+        key[0].is_string() && key[1].is_object()
+    })
+}
+
+/// How many committed records the log has at these offsets. `None` if they cannot all be read.
+async fn count(
+    admin: &mut Admin<TokioEnv>,
+    source: &Source<'_>,
+    Range { start, mut end }: Range<i64>,
+) -> Option<u64> {
+    let (mut copy, mut count) = (Partition::default(), 0);
+    copy.end = start;
+    while copy.end < end {
+        let from = copy.end;
+        let data = leader::fetch(admin, (&source.at, source.topic_id), (from, -1), end).await;
+        let read = committed(
+            data.ok()?,
+            &mut copy,
+            &mut end,
+            false,
+            &mut Named::default(),
+        )
+        .ok()?;
+        let counts = read.batches.iter().map(|it| it.header().records_count);
+        count += counts.map(|it| u64::from(it.unsigned_abs())).sum::<u64>();
+        if copy.end == from {
+            return None;
+        }
+    }
+    Some(count)
 }
 
 /// Whether the log still has the last batch of `previous`. Epochs alone do not tell: the only replica of a partition
@@ -292,6 +377,13 @@ async fn has_same_end(
     }))
 }
 
+#[derive(Default)]
+struct Read {
+    batches: Vec<Batch>,
+    /// Whether compaction has removed records among them.
+    has_gap: bool,
+}
+
 /// The batches before `end` with records that a `read_committed` consumer gets. Advances the end of `partition`, but
 /// not past a batch that is cut off or damaged.
 ///
@@ -302,11 +394,12 @@ fn committed(
     partition: &mut Partition,
     end: &mut i64,
     is_compacted: bool,
-) -> Result<Vec<Batch>> {
+    named: &mut Named,
+) -> Result<Read> {
     let mut aborted = data.aborted_transactions.unwrap_or_default();
     aborted.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
     let mut aborting = BTreeSet::new();
-    let mut batches = Vec::new();
+    let mut read = Read::default();
     for batch in Batches::new(data.records.unwrap_or_default().into_bytes()) {
         let batch = match batch {
             Ok(batch) if batch.verify_crc().is_ok() => batch,
@@ -319,6 +412,7 @@ fn committed(
         let has_gap = first > from || i64::from(header.records_count) <= last - first;
         if is_compacted && has_gap && from < *end {
             *end = data.last_stable_offset.max(*end);
+            read.has_gap = true;
         }
         if first.max(from) >= *end {
             partition.end = from.max(*end);
@@ -343,16 +437,17 @@ fn committed(
         if is_empty || is_marker || is_aborted {
             continue;
         }
-        if decode(&batch).is_none() {
+        let Some((_, records)) = decode(&batch) else {
             partition
                 .unreadable
                 .get_or_insert_default()
                 .push(first.max(from)..last + 1);
             continue;
-        }
-        batches.extend(starting_at(batch, from)?);
+        };
+        named.add(&records);
+        read.batches.extend(starting_at(batch, from)?);
     }
-    Ok(batches)
+    Ok(read)
 }
 
 /// The batch without its records before `from`. A log can start within a batch.

@@ -17,16 +17,22 @@
 
 mod create;
 mod download;
+mod groups;
+mod key;
 mod leader;
 mod loss;
 mod manifest;
 mod moment;
 mod offset_map;
 mod older;
+mod prune;
 mod restore;
+mod running;
+mod schemas;
 mod store;
 mod stored;
 mod upload;
+mod visible;
 
 use std::cell::RefCell;
 
@@ -58,7 +64,7 @@ enum Command {
     List(stored::List),
     Verify(stored::Verify),
     Restore(restore::Restore),
-    Prune(stored::Prune),
+    Prune(prune::Prune),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -66,6 +72,7 @@ enum Part {
     // With the offsets of groups in them.
     Topics,
     Groups,
+    Schemas,
     Defaults,
     Quotas,
     Acls,
@@ -77,7 +84,7 @@ pub fn run(args: &BackupArgs, output: Output) -> Result<Exit> {
         Command::List(args) => stored::list(args, output),
         Command::Verify(args) => stored::verify(args, output),
         Command::Restore(args) => restore::run(args, output),
-        Command::Prune(args) => stored::prune(args, output),
+        Command::Prune(args) => prune::run(args, output),
     }
 }
 

@@ -150,7 +150,7 @@ impl Expected {
                 is_same
             });
         }
-        manifest.groups.retain(|_, it| !it.offsets.is_empty());
+        (manifest.groups).retain(|_, it| !it.offsets.is_empty() || !it.configs.is_empty());
         losses
     }
 
@@ -188,6 +188,12 @@ impl Expected {
                 messages.push(format!(
                     "{at} was compacted during the backup, so it has later records than the other partitions: a \
                      position in it can be ahead of its results; make another backup"
+                ));
+            }
+            if saved.may_lack_tombstones {
+                messages.push(format!(
+                    "the copy of {at} took longer than its delete.retention.ms, and the log was compacted meanwhile: a \
+                     restore can bring back a deleted key; raise that setting, and make another backup"
                 ));
             }
             if let Some(end) = saved.missed_end {

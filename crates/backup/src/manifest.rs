@@ -2,10 +2,13 @@
 //!
 //! ```text
 //! backups/20260131T120000.000Z-1a2b3c4d.json   a manifest; its name ends with the start of its SHA-256
-//! records/<SHA-256>.log                        a chunk: record batches, as the broker has sent them
+//! records/<64 hexadecimal digits>.log          a chunk: record batches, as the broker has sent them
 //! ```
 //!
 //! A manifest is written after its chunks, so an interrupted backup does not exist. No file is ever changed.
+//! With [a key](super::key), both kinds of file are encrypted.
+//!
+//! Format 2 adds share groups, schemas, and random names for chunks. In format 1, the name of a chunk is its SHA-256.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,10 +24,12 @@ use security::acl::Acl;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::key::{self, OVERHEAD_BYTES};
 use super::loss::Loss;
-use super::store::Store;
+use super::schemas::Named;
+use super::store::{Files, Store};
 
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
 pub(super) const CHUNKS: &str = "records";
 const MANIFESTS: &str = "backups";
 /// The largest batch after decompression.
@@ -39,6 +44,9 @@ pub struct Manifest {
     pub created_ms: i64,
     pub topics: BTreeMap<String, Topic>,
     pub groups: BTreeMap<String, Group>,
+    /// Without the topic of the registry: the keys and values in it that the topics need.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schemas: Option<Vec<(String, String)>>,
     /// The runtime settings of all brokers.
     pub defaults: Configs,
     pub quotas: Vec<Quota>,
@@ -61,7 +69,7 @@ pub struct Topic {
 }
 
 /// The chunks have the committed records from `start` to before `end`, in order: all but the `unreadable` ones.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Partition {
     pub start: i64,
     pub end: i64,
@@ -76,21 +84,37 @@ pub struct Partition {
     /// Where the copy should have ended, if the batch at `end` is damaged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed_end: Option<i64>,
+    /// When the running `create` began to read it.
+    #[serde(skip)]
+    pub begun_ms: i64,
+    /// Whether compaction may have removed a tombstone before it was read, for a record that the chunks have.
+    #[serde(skip)]
+    pub may_lack_tombstones: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Chunk {
+    /// Of its batches, before their encryption.
     pub sha256: String,
+    /// The name of its file, without the extension. `None` in format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     pub start: i64,
     pub end: i64,
     pub records: u64,
     pub bytes: u64,
     /// The lowest of the timestamps of its batches.
     pub oldest_ms: i64,
+    /// `None` if only its records can tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schemas: Option<Named>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Group {
+    /// The offsets of a share group are those of its first unfinished records.
+    #[serde(default)]
+    pub is_share: bool,
     pub configs: Configs,
     pub offsets: Vec<Committed>,
 }
@@ -135,40 +159,40 @@ impl Manifest {
     /// The ids of the backups in a store, oldest first.
     pub(super) async fn ids(store: &Store) -> Result<Vec<String>> {
         let names = store.list(MANIFESTS).await?;
-        let ids = names.iter().filter_map(|name| name.strip_suffix(".json"));
+        let ids = names.keys().filter_map(|name| name.strip_suffix(".json"));
         Ok(ids
             .filter(|id| time_of(id).is_some())
             .map(str::to_owned)
             .collect())
     }
 
-    /// The backup with this id, or the newest.
-    pub(super) async fn choose(store: &Store, id: Option<&str>) -> Result<(String, Manifest)> {
+    /// This id if there is such a backup, or that of the newest one.
+    pub(super) async fn choose(store: &Store, id: Option<&str>) -> Result<String> {
         let mut ids = Manifest::ids(store).await?.into_iter();
         let Some(found) = ids.rfind(|it| id.is_none_or(|id| id == it)) else {
             let what = format!("{store} has no backup {}", id.unwrap_or_default());
             let next = format!("`ottla backup list {store}` shows the backups");
             bail!(Failure::new(Exit::NotFound, what.trim_end()).next(next));
         };
-        let manifest = Manifest::load(store, &found).await?;
-        Ok((found, manifest))
+        Ok(found)
     }
 
     pub(super) async fn load(store: &Store, id: &str) -> Result<Manifest> {
         let bytes = store.get(MANIFESTS, format!("{id}.json")).await?;
-        Manifest::parse(id, &bytes).with_context(|| format!("cannot use the backup {id}"))
+        Manifest::parse(store, id, bytes).with_context(|| format!("cannot use the backup {id}"))
     }
 
-    fn parse(id: &str, bytes: &[u8]) -> Result<Manifest> {
+    fn parse(store: &Store, id: &str, bytes: Bytes) -> Result<Manifest> {
         #[derive(Deserialize)]
         struct Version {
             format: u32,
         }
-        let is_intact = id.ends_with(&format!("-{}", &sha256(bytes)[..8]));
+        let is_intact = id.ends_with(&format!("-{}", &sha256(&bytes)[..8]));
         ensure!(is_intact, Damaged);
+        let bytes = &decrypted(store, id, bytes)?;
         let Version { format } = serde_json::from_slice(bytes)?;
         ensure!(
-            format == FORMAT,
+            (1..=FORMAT).contains(&format),
             "it has format {format}, which needs a newer version of ottla"
         );
         let mut manifest: Manifest = serde_json::from_slice(bytes)?;
@@ -177,14 +201,13 @@ impl Manifest {
             .losses
             .extend(held_back.map(|it| Loss::held_back(&it)));
         // These become names of files.
-        let is_hash = |it: &Chunk| it.sha256.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_hash = |it: &Chunk| is_hex(it.file.as_ref().unwrap_or(&it.sha256), 64);
         ensure!(manifest.chunks().all(is_hash), "a chunk has a wrong name");
         Ok(manifest)
     }
 
     /// Returns the id of the backup. It sorts after `newest`, whatever the clocks say.
     pub(super) async fn save(&self, store: &Store, newest: Option<&String>) -> Result<String> {
-        let bytes = serde_json::to_vec(self)?;
         let mut time_ms = self.created_ms;
         if let Some(newest_ms) = newest
             .and_then(|id| time_of(id))
@@ -196,10 +219,10 @@ impl Manifest {
             time_ms = newest_ms + 1;
         }
         let time = jiff::Timestamp::from_millisecond(time_ms)?;
-        let time = time.strftime("%Y%m%dT%H%M%S%.3fZ");
+        let time = time.strftime("%Y%m%dT%H%M%S%.3fZ").to_string();
+        let bytes = store.encrypted(&time, serde_json::to_vec(self)?.into())?;
         let id = format!("{time}-{}", &sha256(&bytes)[..8]);
-        let name = format!("{id}.json");
-        store.put(MANIFESTS, name, bytes.into()).await?;
+        store.put(MANIFESTS, format!("{id}.json"), bytes).await?;
         Ok(id)
     }
 
@@ -213,8 +236,44 @@ impl Manifest {
         self.topics.get(name).is_some_and(|it| it.id == id)
     }
 
+    /// The topic of the schema registry, if the backup has it in the form that a registry can use.
+    pub fn registry(&self) -> Option<&Topic> {
+        let topic = self.topics.get(registry::service::TOPIC);
+        topic.filter(|it| it.is_compacted() && it.partitions.len() == 1)
+    }
+
     pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
         self.topics.values().flat_map(Topic::chunks)
+    }
+}
+
+/// A manifest without encryption is refused if there is a key: anybody who can write to the store could have made it.
+fn decrypted(store: &Store, id: &str, bytes: Bytes) -> Result<Bytes> {
+    let time = id.split_once('-').map_or(id, |it| it.0);
+    let (what, next) = match (&store.key, key::is_encrypted(&bytes)) {
+        (None, false) => return Ok(bytes),
+        (None, true) => ("it is encrypted", "add `--key-file FILE`"),
+        (Some(_), false) => (
+            "it is not encrypted",
+            "leave out `--key-file`; encrypted backups need a location of their own",
+        ),
+        (Some(key), true) => match key.decrypt(time, &bytes) {
+            Some(content) => return Ok(content),
+            None => (
+                "it was encrypted with another key, or somebody has changed it",
+                "name the key file that it was made with; a new key needs a new location",
+            ),
+        },
+    };
+    bail!(Failure::new(Exit::NotAuthorised, what).next(next))
+}
+
+impl Group {
+    /// Whether its settings belong to a backup or a restore of topics in which it has no offsets. Nothing tells which
+    /// topics a share group will read, and without this setting it would skip their records.
+    pub fn matters_without_offsets(&self, has_all_topics: bool) -> bool {
+        let reset = self.configs.get("share.auto.offset.reset");
+        (has_all_topics && !self.configs.is_empty()) || reset.is_some_and(|it| it != "latest")
     }
 }
 
@@ -247,51 +306,71 @@ impl Partition {
 
 impl Chunk {
     pub fn name(&self) -> String {
-        format!("{}.log", self.sha256)
+        format!("{}.log", self.file.as_ref().unwrap_or(&self.sha256))
     }
 
     /// Whether `create` has written the file with this name, perhaps only in part.
     pub fn is_name(name: &str) -> bool {
-        let hash = name.split_once('.').map_or("", |(hash, _)| hash);
-        hash.len() == 64 && hash.bytes().all(|it| it.is_ascii_hexdigit())
+        let (stem, extension) = name.split_once('.').unwrap_or_default();
+        let unfinished = extension.strip_suffix(".tmp");
+        let is_number = |it: &str| it.parse::<u64>().is_ok();
+        is_hex(stem, 64)
+            && (extension == "log" || unfinished.is_some_and(|it| it.split('-').all(is_number)))
     }
 
     /// Reads the chunk and checks its checksum.
     pub(super) async fn load(&self, store: &Store) -> Result<Bytes> {
-        let bytes = store.get(CHUNKS, self.name()).await?;
-        ensure!(
-            sha256(&bytes) == self.sha256,
-            "{store}/{CHUNKS}/{} is damaged: the checksum is wrong",
-            self.name()
-        );
-        Ok(bytes)
+        let (name, file) = (self.name(), store.get(CHUNKS, self.name()).await?);
+        let bytes = match &store.key {
+            Some(key) => key.decrypt(&name, &file),
+            None => Some(file),
+        };
+        (bytes.filter(|it| sha256(it) == self.sha256))
+            .with_context(|| format!("{store}/{CHUNKS}/{name} is damaged: the checksum is wrong"))
+    }
+
+    /// Whether the store has its file in full. `files` is a listing. If that disagrees, the file itself decides.
+    pub(super) async fn is_stored(&self, store: &Store, files: &Files) -> Result<bool> {
+        let overhead = store.key.as_ref().map_or(0, |_| OVERHEAD_BYTES);
+        let size = self.bytes.saturating_add(overhead as u64);
+        match files.get(&self.name()) == Some(&size) {
+            true => Ok(true),
+            false => store.has_size(CHUNKS, self.name(), size).await,
+        }
     }
 }
 
 /// `None` if this is not the id of a backup.
-fn time_of(id: &str) -> Option<i64> {
+pub(super) fn time_of(id: &str) -> Option<i64> {
     let (time, hash) = id.split_once('-')?;
-    let time: jiff::Timestamp = time.parse().ok().filter(|_| hash.len() == 8)?;
+    let time: jiff::Timestamp = time.parse().ok().filter(|_| is_hex(hash, 8))?;
     Some(time.as_millisecond())
 }
 
-/// Fails if the file of one of these chunks is missing.
+/// Fails if the file of one of these chunks is missing, or has another size.
 pub(super) async fn check_present(
     store: &Store,
-    mut chunks: impl Iterator<Item = &Chunk>,
+    chunks: impl Iterator<Item = &Chunk>,
 ) -> Result<()> {
-    let names = store.list(CHUNKS).await?;
-    match chunks.find(|it| names.binary_search(&it.name()).is_err()) {
-        Some(missing) => bail!("{store}/{CHUNKS}/{} is missing", missing.name()),
-        None => Ok(()),
+    let files = store.list(CHUNKS).await?;
+    for chunk in chunks {
+        ensure!(
+            chunk.is_stored(store, &files).await?,
+            "{store}/{CHUNKS}/{} is missing, or has the wrong size",
+            chunk.name()
+        );
     }
+    Ok(())
 }
 
 /// The records of some batches, each with the codec of its batch. Leaves out the batches that cannot be decoded.
 /// Only one batch at a time is decompressed.
 pub(super) fn records(batches: Bytes) -> impl Iterator<Item = (Codec, Record)> {
-    let decoded = Batches::new(batches).filter_map(|batch| decode(&batch.ok()?));
-    decoded.flat_map(|(codec, records)| records.flatten().map(move |it| (codec, it)))
+    decoded(batches).flat_map(|(codec, records)| records.flatten().map(move |it| (codec, it)))
+}
+
+pub(super) fn decoded(batches: Bytes) -> impl Iterator<Item = (Codec, RecordIter)> {
+    Batches::new(batches).filter_map(|batch| decode(&batch.ok()?))
 }
 
 /// `None` unless all records can be read, and their offsets rise within those of the batch. A checksum does not show
@@ -360,6 +439,10 @@ pub(super) fn sha256(bytes: &[u8]) -> String {
     hex(&Sha256::digest(bytes))
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -7,18 +7,22 @@ use admin::exit::Failure;
 use admin::output::{some, tell};
 use anyhow::Result;
 use client::cluster::Backoff;
-use client::{Admin, Error, Isolation, OffsetSpec, Topic, TopicPartition};
+use client::{Admin, Error, Isolation, Lane, OffsetSpec, Topic, TopicPartition};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
 use metadata::names::OFFSETS_TOPIC;
 use protocol::list_groups_response::ListedGroup;
+use protocol::{FindCoordinatorRequest, Str};
 use types::{ErrorCode, Mono};
 
-use super::leader;
+use super::{leader, visible};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// Most transactions end before that.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
+
+/// The offsets topic has 50 partitions by default.
+const PROBED_PARTITIONS: u32 = 1_000;
 
 /// Lists the topics but the internal ones, from a broker that knows all topics and leaders that the others know.
 ///
@@ -66,9 +70,10 @@ async fn topics_unless_behind(admin: &mut Admin<TokioEnv>) -> client::Result<Vec
 /// Each broker lists the groups that it coordinates at that moment. No broker reports an error for a group whose
 /// coordinator is missing, moves while the brokers are asked, or does not know yet that it is the coordinator.
 pub(super) async fn groups(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<ListedGroup>> {
+    let is_hidden = visible::is_hidden(admin, OFFSETS_TOPIC).await?;
     let mut backoff = Backoff::new(admin.cluster().deadline());
     loop {
-        match groups_unless_moving(admin).await {
+        match groups_unless_moving(admin, is_hidden).await {
             Err(error) if error.is_retriable() => {
                 admin.cluster().pause(&mut backoff, error).await?
             }
@@ -77,7 +82,14 @@ pub(super) async fn groups(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<Li
     }
 }
 
-async fn groups_unless_moving(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<ListedGroup>> {
+async fn groups_unless_moving(
+    admin: &mut Admin<TokioEnv>,
+    is_hidden: bool,
+) -> client::Result<Vec<ListedGroup>> {
+    let coordinators = async |admin: &mut Admin<TokioEnv>| match is_hidden {
+        true => coordinators_of_probes(admin).await,
+        false => coordinators(admin).await,
+    };
     let before = coordinators(admin).await?;
     let do_all_agree = before.iter().all(|it| *it == before[0]);
     if do_all_agree && before.iter().flatten().all(|(_, (leader, _))| *leader >= 0) {
@@ -108,6 +120,42 @@ async fn coordinators(
                 .map(|it| (it.partition_index, (it.leader_id, it.leader_epoch)))
                 .collect(),
         );
+    }
+    Ok(views)
+}
+
+/// The same for a user who may not describe the offsets topic, without the epochs. It asks for the coordinators of
+/// made-up groups. Their names have consecutive hash codes, so each partition has one of them.
+async fn coordinators_of_probes(
+    admin: &mut Admin<TokioEnv>,
+) -> client::Result<Vec<BTreeMap<i32, (i32, i32)>>> {
+    let name = |number: u32| {
+        let digits = [number / 31, number % 31].map(|it| char::from(b'0' + it as u8));
+        Str::from(format!("ottla-backup-probe-{}", String::from_iter(digits)))
+    };
+    let request = FindCoordinatorRequest {
+        coordinator_keys: (0..PROBED_PARTITIONS).map(name).collect(),
+        ..FindCoordinatorRequest::default()
+    };
+    let (cluster, mut views) = (admin.cluster(), Vec::new());
+    let deadline = cluster.deadline();
+    cluster.refresh(client::Topics::None, deadline).await?;
+    for id in Vec::from_iter(cluster.metadata().nodes().map(|it| it.id)) {
+        let limit = deadline.min(cluster.now().after(cluster.options().request_timeout));
+        let connection = cluster.node(Lane::Main, id, limit).await?;
+        let version = connection.version::<FindCoordinatorRequest>(4, i16::MAX)?;
+        let mut found = connection.send(&request, version)?.answer(limit).await?;
+        found.coordinators.sort_by(|a, b| a.key.cmp(&b.key));
+        let mut view = BTreeMap::new();
+        for (it, number) in found.coordinators.iter().zip(0..) {
+            let why = format!(
+                "To prove that no group is missing, the user needs Describe on all groups or on {OFFSETS_TOPIC}."
+            );
+            let is_refused = it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED.0;
+            Error::check(it.error_code, is_refused.then_some(&*why))?;
+            view.insert(number, (it.node_id, 0));
+        }
+        views.push(view);
     }
     Ok(views)
 }

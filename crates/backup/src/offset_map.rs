@@ -33,6 +33,12 @@ impl OffsetMap {
         }
     }
 
+    /// The new offset of the record that had the offset `old`, if there was one.
+    pub fn of_record(&self, old: i64) -> Option<i64> {
+        let new = self.translate(old);
+        (self.translate(old.saturating_add(1)) > new).then_some(new)
+    }
+
     pub fn end(&self) -> i64 {
         self.runs.last().map_or(0, |it| it.new + it.count)
     }
@@ -52,6 +58,8 @@ mod tests {
         for offset in 0..20 {
             let before = old.iter().filter(|it| **it < offset).count();
             assert_eq!(map.translate(offset), before as i64, "{offset}");
+            let place = old.iter().position(|it| *it == offset);
+            assert_eq!(map.of_record(offset), place.map(|it| it as i64));
         }
     }
 }

@@ -8,7 +8,7 @@ use types::Uuid;
 use super::leader;
 use super::loss::Loss;
 use super::manifest::{Damaged, Manifest, Partition, Topic};
-use super::store::Store;
+use super::store::{Store, is_missing};
 
 /// Compares each partition of the new `manifest` with the last of the backups `ids`. If the partition is damaged, that
 /// backup can have the same loss. Then the search goes on in the ones before it.
@@ -30,7 +30,7 @@ pub(super) async fn losses(
             break;
         }
         let older = match Manifest::load(store, id).await {
-            Err(error) if error.is::<Damaged>() => continue,
+            Err(error) if error.is::<Damaged>() || is_missing(&error) => continue,
             loaded => loaded?,
         };
         for (at, topic_id, saved) in std::mem::take(&mut unresolved) {
@@ -66,7 +66,8 @@ pub(super) async fn losses(
 
 /// Not if the last records of `before` were deleted on purpose, or if `saved` has their file.
 fn may_have_more(before: &Partition, saved: &Partition) -> bool {
-    (before.chunks.last()).is_some_and(|it| it.end > saved.start && !saved.chunks.contains(it))
+    let is_saved = |sha256: &str| saved.chunks.iter().any(|it| it.sha256 == sha256);
+    (before.chunks.last()).is_some_and(|it| it.end > saved.start && !is_saved(&it.sha256))
 }
 
 /// Whether the log has another batch in the place of the last one of `before`.

@@ -1,7 +1,8 @@
 //! Where backups are: a folder, or a bucket of object storage.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ use clap::{Args, ValueEnum};
 use env::ObjectStore;
 use env::objects::{ErrorKind, ObjectError, Refusal, RetryPolicy, Retrying, WHOLE};
 use env_tokio::TokioClock;
+
+use super::key::Key;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The pauses between the tries of a request to a bucket.
@@ -29,6 +32,11 @@ pub(super) struct Location {
     /// With `role`, a bucket without keys in the variables uses the role of this machine or pod [default: keys].
     #[arg(long, value_name = "SOURCE")]
     credentials: Option<Credentials>,
+    /// The key that encrypts all backups in this location: a file with at least 32 random characters.
+    ///
+    /// `openssl rand -base64 32 > backup.key` makes one. Without it, nobody can restore these backups.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -64,6 +72,7 @@ impl Location {
             name: self.location.trim_end_matches('/').to_owned(),
             objects,
             is_folder: self.folder().is_some(),
+            key: self.key_file.as_deref().map(Key::read).transpose()?,
         })
     }
 
@@ -92,11 +101,20 @@ impl Location {
     }
 }
 
+pub(super) type Files = BTreeMap<String, u64>;
+
+/// Whether the error is that a file does not exist.
+pub(super) fn is_missing(error: &anyhow::Error) -> bool {
+    admin::exit::of(error) == Some(Exit::NotFound)
+}
+
 /// Files in folders. A file is complete or missing.
 pub(super) struct Store {
     name: String,
     objects: Arc<dyn ObjectStore>,
     is_folder: bool,
+    /// Encrypts manifests and chunks.
+    pub key: Option<Key>,
 }
 
 impl Store {
@@ -106,22 +124,43 @@ impl Store {
             name: "bucket".to_owned(),
             objects: Arc::new(objects),
             is_folder: false,
+            key: None,
         }
     }
 
-    /// The sorted names of the files in a folder.
-    pub async fn list(&self, folder: &'static str) -> Result<Vec<String>> {
-        let (prefix, mut names, mut next) = (format!("{folder}/"), Vec::new(), None);
+    /// The names of the files in a folder, with their sizes.
+    pub async fn list(&self, folder: &'static str) -> Result<Files> {
+        let (prefix, mut files, mut next) = (format!("{folder}/"), Files::new(), None);
         loop {
             let page = self.objects.list(&prefix, next.as_deref()).await;
             let page = page.map_err(|it| self.failure("list", folder, it))?;
-            let found = (page.objects.iter()).filter_map(|it| it.key.strip_prefix(&prefix));
-            names.extend(found.filter(|it| !it.contains('/')).map(str::to_owned));
+            for it in &page.objects {
+                let name = it.key.strip_prefix(&prefix).filter(|it| !it.contains('/'));
+                files.extend(name.map(|name| (name.to_owned(), it.size)));
+            }
             next = page.next;
             if next.is_none() {
-                names.sort();
-                return Ok(names);
+                return Ok(files);
             }
+        }
+    }
+
+    /// Whether the file has exactly `size` bytes. Reads only its last one.
+    pub async fn has_size(&self, folder: &str, name: String, size: u64) -> Result<bool> {
+        let key = format!("{folder}/{name}");
+        let end = size.saturating_sub(1)..size.saturating_add(1);
+        match self.objects.get(&key, end).await {
+            Ok(bytes) => Ok(bytes.len() == 1),
+            Err(error) if error.kind == ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(self.failure("read", &key, error)),
+        }
+    }
+
+    /// What is stored for this content. See [`Key::encrypt`].
+    pub fn encrypted(&self, label: &str, content: Bytes) -> Result<Bytes> {
+        match &self.key {
+            Some(key) => key.encrypt(label, &content),
+            None => Ok(content),
         }
     }
 

@@ -16,6 +16,7 @@ use types::{ProducerEpoch, ProducerId, Sequence, Uuid};
 use super::leader;
 use super::manifest::{Partition, records};
 use super::offset_map::OffsetMap;
+use super::restore::letters::{OFFSET_HEADER, Origins};
 use super::store::Store;
 
 /// Before compression. A larger record has a batch of its own.
@@ -23,6 +24,7 @@ const BATCH_BYTES: usize = 900 << 10;
 
 pub(super) struct Upload<'a> {
     store: &'a Store,
+    origins: &'a Origins<'a>,
     producer: (ProducerId, ProducerEpoch),
     progress: RefCell<Progress>,
 }
@@ -32,10 +34,16 @@ pub(super) struct Target<'a> {
     pub saved: &'a Partition,
     /// How many of the records it has already.
     pub end: i64,
+    /// Whether it belongs to a dead-letter topic.
+    pub has_letters: bool,
 }
 
 impl Upload<'_> {
-    pub async fn new<'a>(admin: &mut Admin<TokioEnv>, store: &'a Store) -> Result<Upload<'a>> {
+    pub async fn new<'a>(
+        admin: &mut Admin<TokioEnv>,
+        store: &'a Store,
+        origins: &'a Origins<'a>,
+    ) -> Result<Upload<'a>> {
         let request = |_| InitProducerIdRequest {
             transactional_id: None,
             ..InitProducerIdRequest::default()
@@ -48,6 +56,7 @@ impl Upload<'_> {
         let answer = (answer.await).map_err(|it| Failure::client("getting a producer id", &it))?;
         Ok(Upload {
             store,
+            origins,
             producer: (
                 ProducerId(answer.producer_id),
                 ProducerEpoch(answer.producer_epoch),
@@ -66,10 +75,13 @@ impl Upload<'_> {
         for chunk in &target.saved.chunks {
             // The batch that is being filled, with its codec and its offset.
             let mut open = None;
-            for (codec, record) in records(chunk.load(self.store).await?) {
+            for (codec, mut record) in records(chunk.load(self.store).await?) {
                 let offset = map.push(record.offset.0);
                 if offset < target.end {
                     continue;
+                }
+                if target.has_letters {
+                    self.origins.translate(self.store, &mut record).await?;
                 }
                 let (key, value) = (record.key.as_deref(), record.value.as_deref());
                 let full = open.take_if(|(batch, its_codec, _): &mut (BatchBuilder, _, _)| {
@@ -136,7 +148,10 @@ pub(super) async fn is_continuable(
         return Ok(false);
     };
     let found = records(batch.into_bytes()).last();
-    let content = |it: Record| (it.timestamp, it.key, it.value, it.headers);
+    let content = |mut it: Record| {
+        it.headers.retain(|it| it.key != OFFSET_HEADER);
+        (it.timestamp, it.key, it.value, it.headers)
+    };
     Ok(found.is_some_and(|(_, found)| content(found) == content(expected)))
 }
 

@@ -1,4 +1,4 @@
-//! Restores the offsets and settings of a group.
+//! Restores the offsets and settings of a consumer group or a share group.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use super::earlier::Earlier;
 use super::rest::{missing, set};
 use super::topics::Planned;
 use crate::create::OF_GROUP;
+use crate::groups::positions;
 use crate::manifest::Group;
 
 /// Returns how many offsets were set, and a failure if the group would repeat or skip records.
@@ -24,6 +25,7 @@ pub(super) async fn restore(
     topics: &[Planned<'_>],
     maps: &OffsetMaps,
     earlier: &Earlier,
+    has_all_topics: bool,
 ) -> client::Result<(usize, Option<Failure>)> {
     let (mut offsets, mut planned) = (BTreeMap::new(), BTreeMap::new());
     for saved in &group.offsets {
@@ -39,15 +41,24 @@ pub(super) async fn restore(
             offsets.insert(at, committed);
         }
     }
-    if offsets.is_empty() {
+    if offsets.is_empty() && !group.matters_without_offsets(has_all_topics) {
         return Ok((0, None));
     }
     let (place, older) = ((ResourceKind::Group, OF_GROUP), earlier.group_configs(id));
     let configs = missing(admin, place, id, &group.configs, &older).await?;
     set(admin, ResourceKind::Group, id, configs).await?;
-    let (partitions, mut misplaced) = (Vec::from_iter(offsets.keys().cloned()), Vec::new());
-    for (at, present) in admin.group_offsets(id, Some(&partitions)).await? {
-        let (present, Some(&(topic, map, wanted))) = (present?.offset, planned.get(&at)) else {
+    if offsets.is_empty() {
+        return Ok((0, None));
+    }
+    super::letters::tell_of_old_letters(group, topics);
+    let mut misplaced = Vec::new();
+    let is_restored = |name: &str| topics.iter().any(|it| it.name == name);
+    for it in positions(admin, id, group.is_share, is_restored).await? {
+        let (at, present) = (
+            TopicPartition::new(it.topic, it.partition),
+            Offset(it.offset),
+        );
+        let Some(&(topic, map, wanted)) = planned.get(&at) else {
             continue;
         };
         let mut older = earlier.offsets(id, topic.source, at.partition);
@@ -67,7 +78,12 @@ pub(super) async fn restore(
         }
     }
     if !offsets.is_empty() {
-        let results = admin.alter_group_offsets(id, &offsets).await?;
+        let results = if group.is_share {
+            let starts = offsets.iter().map(|(at, it)| (at.clone(), it.offset));
+            admin.alter_share_offsets(id, &starts.collect()).await?
+        } else {
+            admin.alter_group_offsets(id, &offsets).await?
+        };
         results.into_values().try_for_each(|it| it)?;
     }
     let failure = (!misplaced.is_empty()).then(|| {

@@ -107,7 +107,16 @@ pub(super) async fn restore(
         }
     };
     for (id, group) in manifest.groups.iter().filter(|_| args.wants(Part::Groups)) {
-        let restored = groups::restore(admin, (&id.into(), group), topics, maps, earlier).await;
+        let has_all_topics = args.topic.is_empty();
+        let restored = groups::restore(
+            admin,
+            (&id.into(), group),
+            topics,
+            maps,
+            earlier,
+            has_all_topics,
+        )
+        .await;
         let restored = restored.map(|(count, failure)| {
             left.extend(failure);
             count
@@ -158,10 +167,7 @@ async fn revoked_acls(
     if revoked.is_empty() {
         return Ok(None);
     }
-    let present = match admin.list_acls().await {
-        Err(error) if error.code() == Some(types::ErrorCode::SECURITY_DISABLED) => Vec::new(),
-        acls => acls?,
-    };
+    let present = crate::visible::acls(admin).await?;
     let rules = present
         .iter()
         .map(Rule::of)

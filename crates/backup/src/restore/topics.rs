@@ -9,10 +9,13 @@ use client::admin::{ConfigChange, NewTopic, Resource};
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
+use registry::service::TOPIC as SCHEMAS_TOPIC;
 use types::ErrorCode;
 
 use super::Restore;
 use super::earlier::Earlier;
+use super::letters::has_letters;
+use super::retention::{self, Suspended};
 use crate::manifest::{Configs, Manifest, Topic, check_present};
 use crate::store::Store;
 use crate::upload::{Target, is_continuable};
@@ -41,7 +44,8 @@ pub(super) struct Planned<'a> {
     pub source: &'a str,
     pub targets: Vec<Target<'a>>,
     pub replicas: i16,
-    configs: Configs,
+    pub configs: Configs,
+    pub suspended: Suspended,
     /// The settings of the topic, if it exists.
     present: Option<Configs>,
     /// It is the topic that the backup was made of.
@@ -62,7 +66,10 @@ pub(super) async fn plan<'a>(
     if !args.wants(Part::Topics) {
         return Ok(topics);
     }
-    let chosen = chosen(manifest, &args.topic)?;
+    let mut chosen = chosen(manifest, &args.topic)?;
+    if manifest.registry().is_some() || args.skip.contains(&Part::Schemas) {
+        chosen.retain(|name, (source, _)| *name != SCHEMAS_TOPIC || *source != SCHEMAS_TOPIC);
+    }
     let existing = existing.iter().filter(|it| chosen.contains_key(&it.name));
     let existing = create::describe(admin, existing.cloned().collect()).await?;
     let present = check_present(store, chosen.values().flat_map(|(_, it)| it.chunks())).await;
@@ -70,6 +77,7 @@ pub(super) async fn plan<'a>(
     for (name, (source, saved)) in chosen {
         let configs = configs_of(saved, args);
         let found = existing.iter().find(|(it, _)| it.name == name);
+        let has_letters = has_letters(saved);
         let targets = saved
             .partitions
             .iter()
@@ -78,6 +86,7 @@ pub(super) async fn plan<'a>(
                 at: TopicPartition::new(name.clone(), number),
                 saved,
                 end: 0,
+                has_letters,
             });
         let mut topic = Planned {
             targets: targets.collect(),
@@ -85,6 +94,7 @@ pub(super) async fn plan<'a>(
             source,
             replicas: args.replicas.unwrap_or(saved.replicas),
             configs,
+            suspended: Suspended::new(),
             present: found.map(|(_, it)| it.configs.clone()),
             is_original: found.is_some_and(|(_, it)| it.id == saved.id),
             is_intact: false,
@@ -94,8 +104,8 @@ pub(super) async fn plan<'a>(
             topic.find_progress(admin, store, found, is_loading).await?;
             let is_whole = |it: &Target| it.end.unsigned_abs() == it.saved.records();
             let mut older = earlier.backups().filter_map(|it| it.topics.get(source));
-            let has_older_settings = present.configs != topic.configs
-                && older.any(|it| configs_of(it, args) == present.configs);
+            let has_older_settings = !retention::is_result(&present.configs, topic.configs.clone())
+                && older.any(|it| retention::is_result(&present.configs, configs_of(it, args)));
             topic.is_intact = !is_loading
                 && !has_older_settings
                 && topic.targets.iter().all(is_whole)
@@ -124,8 +134,9 @@ pub(super) async fn plan<'a>(
                 topic.name
             );
         } else {
+            let now_ms = jiff::Timestamp::now().as_millisecond();
+            topic.suspended = retention::suspend(&mut topic.configs, saved, args, now_ms);
             topic.configure(admin, topic.configs.clone(), true).await?;
-            warn_of_retention(&topic, saved);
         }
         topics.push(topic);
     }
@@ -133,7 +144,7 @@ pub(super) async fn plan<'a>(
 }
 
 /// The settings that a restore gives to a topic.
-fn configs_of(saved: &Topic, args: &Restore) -> Configs {
+pub(super) fn configs_of(saved: &Topic, args: &Restore) -> Configs {
     let mut configs = saved.configs.clone();
     for (key, value) in &args.set {
         match value.is_empty() {
@@ -154,7 +165,7 @@ fn chosen<'a>(
     }
     let mut topics = BTreeMap::new();
     for text in wanted {
-        let (source, name) = text.split_once('=').unwrap_or((text, text));
+        let (source, name) = names(text);
         let Some(saved) = manifest.topics.get_key_value(source) else {
             let next = "`ottla backup verify LOCATION` shows its topics";
             let what = format!("the backup has no topic `{source}`");
@@ -167,23 +178,9 @@ fn chosen<'a>(
     Ok(topics)
 }
 
-fn warn_of_retention(topic: &Planned<'_>, saved: &Topic) {
-    let deletes = (topic.configs.get("cleanup.policy")).is_none_or(|it| it.contains("delete"));
-    let retention_ms = topic
-        .configs
-        .get("retention.ms")
-        .and_then(|it| it.parse().ok());
-    let retention_ms = retention_ms.filter(|ms: &i64| deletes && *ms >= 0);
-    let now = jiff::Timestamp::now().as_millisecond();
-    if let Some(ms) = retention_ms
-        && (saved.chunks()).any(|it| (0..now.saturating_sub(ms)).contains(&it.oldest_ms))
-    {
-        tell!(
-            "topic {} has records that are older than its retention.ms, so the cluster deletes them soon after the \
-             restore; `--set retention.ms=-1` keeps them",
-            topic.name
-        );
-    }
+/// The names of a topic in the backup and in the cluster, from a value of `--topic`.
+pub(super) fn names(text: &str) -> (&str, &str) {
+    text.split_once('=').unwrap_or((text, text))
 }
 
 impl Planned<'_> {
@@ -253,7 +250,7 @@ impl Planned<'_> {
         if deleted > 0 {
             tell!(
                 "topic {name} has deleted {}: they cannot be compared with the backup, count as restored, and are not \
-                 written again; for that, delete the topic and restore it with `--set retention.ms=-1`",
+                 written again; for that, delete the topic and restore it again",
                 counted(deleted, "record")
             );
         }

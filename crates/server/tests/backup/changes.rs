@@ -85,3 +85,37 @@ fn a_topic_that_is_deleted_meanwhile_is_left_out_unless_it_is_the_last() {
     let created = gate.back_up(&site, FIRST_FETCH, "ottla topic delete kept --yes");
     expect_said(created, 1, "no backup was made");
 }
+
+#[test]
+fn the_offsets_of_connect_are_not_ahead_of_compacted_results() {
+    let (site, gate) = Gate::new();
+    let write = |row| {
+        format!(
+            r#"echo {row} | ottla produce data -k {row}; echo {row} | ottla produce state -k '["source", {{}}]'"#
+        )
+    };
+    site.on_old("ottla topic create data state -c cleanup.policy=compact");
+    site.on_old(&write(1));
+    let mut between = [ApiKey::LIST_OFFSETS; 4];
+    between[0] = ApiKey::LIST_GROUPS;
+    gate.back_up(&site, &between, &write(2)).expect(0);
+    site.on_new("ottla backup restore b");
+    let last = "for topic in data state; do ottla consume $topic --until-end | tail -n 1; done";
+    assert_eq!(site.on_new(last), "2\n1\n");
+}
+
+#[test]
+fn a_key_whose_tombstone_comes_and_goes_during_a_backup_stays_deleted() {
+    let (site, gate) = Gate::new();
+    site.on_old(&format!(
+        "ottla topic create t; ottla config set --topic t {EAGER} delete.retention.ms=0
+        echo 1 | ottla produce t -k gone; echo 2 | ottla produce t -k kept"
+    ));
+    let delete = "echo | ottla produce t -k gone --tombstone
+        eventually 'echo 3 | ottla produce t -k tick; test -z $(ottla consume t --until-end -f %k | grep gone)'";
+    gate.back_up(&site, &[ApiKey::LIST_GROUPS], delete)
+        .expect(0);
+    site.on_new("ottla backup restore b");
+    let keys = site.on_new(r"ottla consume t --until-end -f '%k\n' | uniq");
+    assert_eq!(keys, "kept\ntick\n");
+}

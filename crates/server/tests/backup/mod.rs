@@ -12,10 +12,15 @@ pub mod site;
 
 mod changes;
 mod damage;
+mod encryption;
 mod losses;
 mod nodes;
+mod pruning;
+mod queues;
 mod rehearsal;
 mod restore;
+mod rights;
+mod schemas;
 mod series;
 mod settings;
 mod transactions;

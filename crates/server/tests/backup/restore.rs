@@ -78,7 +78,7 @@ fn a_restore_that_does_not_fit_changes_nothing() {
         ("b -t t=wide", 7, "has 2 partitions"),
         ("b -t a -r 3", 1, "--replicas N"),
         ("b -t a --set retention=1", 1, "--set KEY="),
-        ("b -t a --dry-run", 0, "older than its retention.ms"),
+        ("b -t a --dry-run", 0, "topic a gets retention.ms=-1"),
         ("b -t a -t t=a", 2, "twice"),
         ("b -t nothing", 4, "no topic `nothing`"),
         ("b --id ../x", 4, "no backup ../x"),

@@ -129,7 +129,7 @@ fn the_newest_backup_is_the_last_one_made() {
     // `--full` passes only a damaged backup: one that cannot be read may be of another cluster.
     let created = site.run(
         &site.old,
-        r#"echo '{"format": 2}' > later; mv later b/backups/30000101T000000.000Z-$(sha256sum < later | cut -c 1-8).json
+        r#"echo '{"format": 3}' > later; mv later b/backups/30000101T000000.000Z-$(sha256sum < later | cut -c 1-8).json
         ottla backup create b --full"#,
     );
     expect_said(created, 1, "needs a newer version");
@@ -161,7 +161,9 @@ fn damage_is_found_and_never_restored() {
     );
     unfinished.expect(7);
     site.on_old("ottla backup create b --full; ottla backup verify b");
-    fs::remove_file(&chunk).unwrap();
+    for file in site.files("records") {
+        fs::remove_file(file).unwrap();
+    }
     expect_failure("ottla backup verify b", "cannot read");
     expect_failure("ottla backup restore b --dry-run", "is missing");
     assert!(site.back_up() > 0);

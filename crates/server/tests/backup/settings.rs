@@ -82,3 +82,36 @@ fn a_compacted_topic_keeps_its_history_under_other_defaults() {
         ottla config get --topic t delete.retention.ms | grep 987654321",
     );
 }
+
+#[test]
+fn retention_spares_restored_records_until_the_operator_goes_back() {
+    let site = Site::new();
+    site.on_old(
+        r"ottla topic create aged fresh; ottla topic create full -c retention.bytes=100
+        ottla topic create table -c cleanup.policy=compact -c delete.retention.ms=5
+        for topic in fresh full table; do seq 50 | ottla produce $topic -k k; done
+        echo $(($(date +%s) - 604800 + 3600))000 x | ottla produce aged -f '%d %v\n'
+        ottla backup create b",
+    );
+    let restored = site.run(&site.new, "ottla backup restore b");
+    let advice = restored.stderr.split('`');
+    let advice = Vec::from_iter(advice.filter(|it| it.starts_with("ottla topic alter")));
+    assert_eq!(advice.len(), 3, "{}", restored.stderr);
+    site.on_new(
+        "ottla backup restore b
+        ottla config get --topic fresh retention.ms | grep 604800000
+        ottla config get --topic aged retention.ms | grep -e ' -1 '
+        ottla config get --topic full retention.bytes | grep -e ' -1 '
+        ottla config get --topic table delete.retention.ms | grep 86400000",
+    );
+    for command in advice {
+        site.on_new(command);
+    }
+    site.on_new(
+        "ottla backup restore b -t aged=chosen --set retention.ms=604800000
+        ottla backup restore b -t aged=applied --apply-retention
+        for topic in aged chosen applied; do ottla config get --topic $topic retention.ms | grep 604800000; done
+        ottla config get --topic full retention.bytes | grep ' 100 '
+        ottla config get --topic table delete.retention.ms | grep ' 5 '",
+    );
+}

@@ -93,6 +93,7 @@ pub fn small(command: &mut Command) {
         "-Xottla.http.listener=off",
         "-Xoffsets.topic.num.partitions=1",
         "-Xtransaction.state.log.num.partitions=1",
+        "-Xshare.coordinator.state.topic.num.partitions=1",
         "-Xgroup.initial.rebalance.delay.ms=0",
         "-Xlog.cleaner.backoff.ms=10",
         "-Xauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
