@@ -120,7 +120,7 @@ structs! {
     consumer_group_current_member_assignment_value::TopicPartitions { topic_id partitions assignment_epochs }
     ConsumerGroupMemberMetadataKey { group_id member_id }
     ConsumerGroupMemberMetadataValue { instance_id rack_id client_id client_host subscribed_topic_names
-        subscribed_topic_regex rebalance_timeout_ms server_assignor classic_member_metadata }
+        subscribed_topic_regex rebalance_timeout_ms server_assignor classic_member_metadata ottla_hidden_topics }
     consumer_group_member_metadata_value::ClassicMemberMetadata { session_timeout_ms supported_protocols }
     consumer_group_member_metadata_value::ClassicProtocol { name metadata }
     ConsumerGroupMetadataKey { group_id }
@@ -194,9 +194,10 @@ structs! {
     transaction_log_value::PartitionsSchema { topic partition_ids }
     ShareSnapshotKey { group_id topic_id partition }
     ShareSnapshotValue { snapshot_epoch state_epoch leader_epoch start_offset delivery_complete_count create_timestamp
-        write_timestamp state_batches }
+        write_timestamp state_batches ottla_notes }
     share_snapshot_value::StateBatch { first_offset last_offset delivery_state delivery_count }
     ShareUpdateKey { group_id topic_id partition }
-    ShareUpdateValue { snapshot_epoch leader_epoch start_offset delivery_complete_count state_batches }
+    ShareUpdateValue { snapshot_epoch leader_epoch start_offset delivery_complete_count state_batches
+        ottla_notes }
     share_update_value::StateBatch { first_offset last_offset delivery_state delivery_count }
 }

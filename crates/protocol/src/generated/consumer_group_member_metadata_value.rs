@@ -27,6 +27,8 @@ pub struct ConsumerGroupMemberMetadataValue {
     pub server_assignor: Option<Str>,
     /// `ClassicMemberMetadata`, in versions 0+; may be null; tag 0.
     pub classic_member_metadata: Option<ClassicMemberMetadata>,
+    /// `[]string`, in versions 0+; tag 10000.
+    pub ottla_hidden_topics: Vec<Str>,
 }
 
 impl Default for ConsumerGroupMemberMetadataValue {
@@ -41,6 +43,7 @@ impl Default for ConsumerGroupMemberMetadataValue {
             rebalance_timeout_ms: -1,
             server_assignor: Some(Str::new()),
             classic_member_metadata: None,
+            ottla_hidden_topics: Vec::new(),
         }
     }
 }
@@ -61,6 +64,7 @@ impl Message for ConsumerGroupMemberMetadataValue {
         let rebalance_timeout_ms = r.i32()?;
         let server_assignor = r.opt_str(true, true)?;
         let mut classic_member_metadata = None;
+        let mut ottla_hidden_topics = Vec::new();
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
@@ -71,6 +75,7 @@ impl Message for ConsumerGroupMemberMetadataValue {
                         None
                     }
                 }
+                10000 => ottla_hidden_topics = r.strs(true)?,
                 _ => r.skip_tag(),
             }
         }
@@ -84,6 +89,7 @@ impl Message for ConsumerGroupMemberMetadataValue {
             rebalance_timeout_ms,
             server_assignor,
             classic_member_metadata,
+            ottla_hidden_topics,
         })
     }
 
@@ -130,13 +136,23 @@ impl Message for ConsumerGroupMemberMetadataValue {
             "ConsumerGroupMemberMetadataValue.server_assignor",
         )?;
         let has_classic_member_metadata = self.classic_member_metadata.is_some();
-        w.uvarint(u32::from(has_classic_member_metadata));
+        let has_ottla_hidden_topics = !self.ottla_hidden_topics.is_empty();
+        w.uvarint(u32::from(has_classic_member_metadata) + u32::from(has_ottla_hidden_topics));
         if has_classic_member_metadata {
             let mark = w.begin_tag(0);
             w.present(self.classic_member_metadata.is_some());
             if let Some(value) = &self.classic_member_metadata {
                 value.encode(w, version)?;
             }
+            w.end_tag(mark)?;
+        }
+        if has_ottla_hidden_topics {
+            let mark = w.begin_tag(10000);
+            w.strs(
+                &self.ottla_hidden_topics,
+                true,
+                "ConsumerGroupMemberMetadataValue.ottla_hidden_topics",
+            )?;
             w.end_tag(mark)?;
         }
         Ok(())

@@ -9,6 +9,8 @@ use crate::codec::{DecodeError, EncodeError, Message, Reader, Str, Writer};
 pub struct DescribeShareGroupOffsetsRequest {
     /// `[]DescribeShareGroupOffsetsRequestGroup`, in versions 0+.
     pub groups: Vec<DescribeShareGroupOffsetsRequestGroup>,
+    /// `bool`, in versions 0+; tag 10000.
+    pub ottla_wants_given_up: bool,
 }
 
 impl Message for DescribeShareGroupOffsetsRequest {
@@ -24,8 +26,18 @@ impl Message for DescribeShareGroupOffsetsRequest {
             version,
             DescribeShareGroupOffsetsRequestGroup::decode,
         )?;
-        r.skip_tags()?;
-        Ok(Self { groups })
+        let mut ottla_wants_given_up = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_wants_given_up = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
+        Ok(Self {
+            groups,
+            ottla_wants_given_up,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -36,7 +48,13 @@ impl Message for DescribeShareGroupOffsetsRequest {
             version,
             DescribeShareGroupOffsetsRequestGroup::encode,
         )?;
-        w.uvarint(0);
+        let has_ottla_wants_given_up = self.ottla_wants_given_up;
+        w.uvarint(u32::from(has_ottla_wants_given_up));
+        if has_ottla_wants_given_up {
+            let mark = w.begin_tag(10000);
+            w.bool(self.ottla_wants_given_up);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

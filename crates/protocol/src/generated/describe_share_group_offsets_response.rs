@@ -169,6 +169,10 @@ pub struct DescribeShareGroupOffsetsResponsePartition {
     pub error_code: i16,
     /// `string`, in versions 0+; may be null.
     pub error_message: Option<Str>,
+    /// `[]OttlaGivenUp`, in versions 0+; tag 10000.
+    pub ottla_given_up: Vec<OttlaGivenUp>,
+    /// `int64`, in versions 0+; tag 10001.
+    pub ottla_given_up_at: i64,
 }
 
 impl Default for DescribeShareGroupOffsetsResponsePartition {
@@ -180,6 +184,8 @@ impl Default for DescribeShareGroupOffsetsResponsePartition {
             lag: -1,
             error_code: 0,
             error_message: None,
+            ottla_given_up: Vec::new(),
+            ottla_given_up_at: 0,
         }
     }
 }
@@ -192,7 +198,16 @@ impl DescribeShareGroupOffsetsResponsePartition {
         let lag = if version == 1 { r.i64()? } else { -1 };
         let error_code = r.i16()?;
         let error_message = r.opt_str(true, true)?;
-        r.skip_tags()?;
+        let mut ottla_given_up = Vec::new();
+        let mut ottla_given_up_at = 0;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_given_up = r.structs(true, 10, version, OttlaGivenUp::decode)?,
+                10001 => ottla_given_up_at = r.i64()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition_index,
             start_offset,
@@ -200,6 +215,8 @@ impl DescribeShareGroupOffsetsResponsePartition {
             lag,
             error_code,
             error_message,
+            ottla_given_up,
+            ottla_given_up_at,
         })
     }
 
@@ -217,6 +234,43 @@ impl DescribeShareGroupOffsetsResponsePartition {
             true,
             "DescribeShareGroupOffsetsResponsePartition.error_message",
         )?;
+        let has_ottla_given_up = !self.ottla_given_up.is_empty();
+        let has_ottla_given_up_at = self.ottla_given_up_at != 0;
+        w.uvarint(u32::from(has_ottla_given_up) + u32::from(has_ottla_given_up_at));
+        if has_ottla_given_up {
+            let mark = w.begin_tag(10000);
+            w.structs(&self.ottla_given_up, true, version, OttlaGivenUp::encode)?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_given_up_at {
+            let mark = w.begin_tag(10001);
+            w.i64(self.ottla_given_up_at);
+            w.end_tag(mark)?;
+        }
+        Ok(())
+    }
+}
+
+/// Part of [`DescribeShareGroupOffsetsResponse`].
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct OttlaGivenUp {
+    /// `string`, in versions 0+.
+    pub cause: Str,
+    /// `int64`, in versions 0+.
+    pub records: i64,
+}
+
+impl OttlaGivenUp {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let cause = r.str(true)?;
+        let records = r.i64()?;
+        r.skip_tags()?;
+        Ok(Self { cause, records })
+    }
+
+    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        w.str(&self.cause, true, "OttlaGivenUp.cause")?;
+        w.i64(self.records);
         w.uvarint(0);
         Ok(())
     }

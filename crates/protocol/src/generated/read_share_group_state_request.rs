@@ -72,23 +72,39 @@ pub struct PartitionData {
     pub partition: i32,
     /// `int32`, in versions 0+.
     pub leader_epoch: i32,
+    /// `bool`, in versions 0+; tag 10000.
+    pub ottla_wants_notes: bool,
 }
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let partition = r.i32()?;
         let leader_epoch = r.i32()?;
-        r.skip_tags()?;
+        let mut ottla_wants_notes = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_wants_notes = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition,
             leader_epoch,
+            ottla_wants_notes,
         })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         w.i32(self.partition);
         w.i32(self.leader_epoch);
-        w.uvarint(0);
+        let has_ottla_wants_notes = self.ottla_wants_notes;
+        w.uvarint(u32::from(has_ottla_wants_notes));
+        if has_ottla_wants_notes {
+            let mark = w.begin_tag(10000);
+            w.bool(self.ottla_wants_notes);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -76,6 +76,8 @@ pub struct PartitionResult {
     pub start_offset: i64,
     /// `[]StateBatch`, in versions 0+.
     pub state_batches: Vec<StateBatch>,
+    /// `[]int64`, in versions 0+; tag 10000.
+    pub ottla_notes: Vec<i64>,
 }
 
 impl PartitionResult {
@@ -86,7 +88,14 @@ impl PartitionResult {
         let state_epoch = r.i32()?;
         let start_offset = r.i64()?;
         let state_batches = r.structs(true, 20, version, StateBatch::decode)?;
-        r.skip_tags()?;
+        let mut ottla_notes = Vec::new();
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition,
             error_code,
@@ -94,6 +103,7 @@ impl PartitionResult {
             state_epoch,
             start_offset,
             state_batches,
+            ottla_notes,
         })
     }
 
@@ -109,7 +119,13 @@ impl PartitionResult {
         w.i32(self.state_epoch);
         w.i64(self.start_offset);
         w.structs(&self.state_batches, true, version, StateBatch::encode)?;
-        w.uvarint(0);
+        let has_ottla_notes = !self.ottla_notes.is_empty();
+        w.uvarint(u32::from(has_ottla_notes));
+        if has_ottla_notes {
+            let mark = w.begin_tag(10000);
+            w.numbers(&self.ottla_notes, true, Writer::i64)?;
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

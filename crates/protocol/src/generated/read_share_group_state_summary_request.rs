@@ -7,12 +7,30 @@ use types::Uuid;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Str, Writer};
 
 /// `ReadShareGroupStateSummaryRequest` of API 87, versions 0-1.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadShareGroupStateSummaryRequest {
     /// `string`, in versions 0+.
     pub group_id: Str,
     /// `[]ReadStateSummaryData`, in versions 0+.
     pub topics: Vec<ReadStateSummaryData>,
+    /// `[]int32`, in versions 0+; tag 10000.
+    pub ottla_coordinators: Vec<i32>,
+    /// `int32`, in versions 0+; tag 10001.
+    pub ottla_leader: i32,
+    /// `int64`, in versions 0+; tag 10002.
+    pub ottla_metadata_offset: i64,
+}
+
+impl Default for ReadShareGroupStateSummaryRequest {
+    fn default() -> Self {
+        Self {
+            group_id: Str::new(),
+            topics: Vec::new(),
+            ottla_coordinators: Vec::new(),
+            ottla_leader: -1,
+            ottla_metadata_offset: 0,
+        }
+    }
 }
 
 impl Message for ReadShareGroupStateSummaryRequest {
@@ -24,8 +42,25 @@ impl Message for ReadShareGroupStateSummaryRequest {
         crate::codec::check_decode::<Self>(version)?;
         let group_id = r.str(true)?;
         let topics = r.structs(true, 18, version, ReadStateSummaryData::decode)?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        let mut ottla_coordinators = Vec::new();
+        let mut ottla_leader = -1;
+        let mut ottla_metadata_offset = 0;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_coordinators = r.numbers(true, Reader::i32)?,
+                10001 => ottla_leader = r.i32()?,
+                10002 => ottla_metadata_offset = r.i64()?,
+                _ => r.skip_tag(),
+            }
+        }
+        Ok(Self {
+            group_id,
+            topics,
+            ottla_coordinators,
+            ottla_leader,
+            ottla_metadata_offset,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -36,7 +71,29 @@ impl Message for ReadShareGroupStateSummaryRequest {
             "ReadShareGroupStateSummaryRequest.group_id",
         )?;
         w.structs(&self.topics, true, version, ReadStateSummaryData::encode)?;
-        w.uvarint(0);
+        let has_ottla_coordinators = !self.ottla_coordinators.is_empty();
+        let has_ottla_leader = self.ottla_leader != -1;
+        let has_ottla_metadata_offset = self.ottla_metadata_offset != 0;
+        w.uvarint(
+            u32::from(has_ottla_coordinators)
+                + u32::from(has_ottla_leader)
+                + u32::from(has_ottla_metadata_offset),
+        );
+        if has_ottla_coordinators {
+            let mark = w.begin_tag(10000);
+            w.numbers(&self.ottla_coordinators, true, Writer::i32)?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_leader {
+            let mark = w.begin_tag(10001);
+            w.i32(self.ottla_leader);
+            w.end_tag(mark)?;
+        }
+        if has_ottla_metadata_offset {
+            let mark = w.begin_tag(10002);
+            w.i64(self.ottla_metadata_offset);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
@@ -76,23 +133,39 @@ pub struct PartitionData {
     pub partition: i32,
     /// `int32`, in versions 0+.
     pub leader_epoch: i32,
+    /// `bool`, in versions 0+; tag 10000.
+    pub ottla_wants_notes: bool,
 }
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let partition = r.i32()?;
         let leader_epoch = r.i32()?;
-        r.skip_tags()?;
+        let mut ottla_wants_notes = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_wants_notes = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition,
             leader_epoch,
+            ottla_wants_notes,
         })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         w.i32(self.partition);
         w.i32(self.leader_epoch);
-        w.uvarint(0);
+        let has_ottla_wants_notes = self.ottla_wants_notes;
+        w.uvarint(u32::from(has_ottla_wants_notes));
+        if has_ottla_wants_notes {
+            let mark = w.begin_tag(10000);
+            w.bool(self.ottla_wants_notes);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -11,6 +11,10 @@ use crate::codec::{DecodeError, EncodeError, Message, Reader, Str, Writer};
 pub struct ReadShareGroupStateSummaryResponse {
     /// `[]ReadStateSummaryResult`, in versions 0+.
     pub results: Vec<ReadStateSummaryResult>,
+    /// `[]OttlaSharePartition`, in versions 0+; tag 10000.
+    pub ottla_share_partitions: Vec<OttlaSharePartition>,
+    /// `bool`, in versions 0+; tag 10001.
+    pub ottla_is_complete: bool,
 }
 
 impl Message for ReadShareGroupStateSummaryResponse {
@@ -21,14 +25,47 @@ impl Message for ReadShareGroupStateSummaryResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let results = r.structs(true, 18, version, ReadStateSummaryResult::decode)?;
-        r.skip_tags()?;
-        Ok(Self { results })
+        let mut ottla_share_partitions = Vec::new();
+        let mut ottla_is_complete = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => {
+                    ottla_share_partitions =
+                        r.structs(true, 38, version, OttlaSharePartition::decode)?
+                }
+                10001 => ottla_is_complete = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
+        Ok(Self {
+            results,
+            ottla_share_partitions,
+            ottla_is_complete,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
         w.structs(&self.results, true, version, ReadStateSummaryResult::encode)?;
-        w.uvarint(0);
+        let has_ottla_share_partitions = !self.ottla_share_partitions.is_empty();
+        let has_ottla_is_complete = self.ottla_is_complete;
+        w.uvarint(u32::from(has_ottla_share_partitions) + u32::from(has_ottla_is_complete));
+        if has_ottla_share_partitions {
+            let mark = w.begin_tag(10000);
+            w.structs(
+                &self.ottla_share_partitions,
+                true,
+                version,
+                OttlaSharePartition::encode,
+            )?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_is_complete {
+            let mark = w.begin_tag(10001);
+            w.bool(self.ottla_is_complete);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
@@ -78,6 +115,8 @@ pub struct PartitionResult {
     pub start_offset: i64,
     /// `int32`, in versions 1+; left out of versions that lack it.
     pub delivery_complete_count: i32,
+    /// `[]int64`, in versions 0+; tag 10000.
+    pub ottla_notes: Vec<i64>,
 }
 
 impl Default for PartitionResult {
@@ -90,6 +129,7 @@ impl Default for PartitionResult {
             leader_epoch: 0,
             start_offset: 0,
             delivery_complete_count: -1,
+            ottla_notes: Vec::new(),
         }
     }
 }
@@ -103,7 +143,14 @@ impl PartitionResult {
         let leader_epoch = r.i32()?;
         let start_offset = r.i64()?;
         let delivery_complete_count = if version == 1 { r.i32()? } else { -1 };
-        r.skip_tags()?;
+        let mut ottla_notes = Vec::new();
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition,
             error_code,
@@ -112,6 +159,7 @@ impl PartitionResult {
             leader_epoch,
             start_offset,
             delivery_complete_count,
+            ottla_notes,
         })
     }
 
@@ -130,6 +178,60 @@ impl PartitionResult {
         if version == 1 {
             w.i32(self.delivery_complete_count);
         }
+        let has_ottla_notes = !self.ottla_notes.is_empty();
+        w.uvarint(u32::from(has_ottla_notes));
+        if has_ottla_notes {
+            let mark = w.begin_tag(10000);
+            w.numbers(&self.ottla_notes, true, Writer::i64)?;
+            w.end_tag(mark)?;
+        }
+        Ok(())
+    }
+}
+
+/// Part of [`ReadShareGroupStateSummaryResponse`].
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct OttlaSharePartition {
+    /// `string`, in versions 0+.
+    pub group_id: Str,
+    /// `uuid`, in versions 0+.
+    pub topic_id: Uuid,
+    /// `int32`, in versions 0+.
+    pub partition: i32,
+    /// `int32`, in versions 0+.
+    pub state_epoch: i32,
+    /// `int64`, in versions 0+.
+    pub start_offset: i64,
+    /// `int32`, in versions 0+.
+    pub written_epoch: i32,
+}
+
+impl OttlaSharePartition {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let group_id = r.str(true)?;
+        let topic_id = r.uuid()?;
+        let partition = r.i32()?;
+        let state_epoch = r.i32()?;
+        let start_offset = r.i64()?;
+        let written_epoch = r.i32()?;
+        r.skip_tags()?;
+        Ok(Self {
+            group_id,
+            topic_id,
+            partition,
+            state_epoch,
+            start_offset,
+            written_epoch,
+        })
+    }
+
+    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        w.str(&self.group_id, true, "OttlaSharePartition.group_id")?;
+        w.uuid(self.topic_id);
+        w.i32(self.partition);
+        w.i32(self.state_epoch);
+        w.i64(self.start_offset);
+        w.i32(self.written_epoch);
         w.uvarint(0);
         Ok(())
     }

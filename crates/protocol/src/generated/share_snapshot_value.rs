@@ -23,6 +23,8 @@ pub struct ShareSnapshotValue {
     pub write_timestamp: i64,
     /// `[]StateBatch`, in versions 0+.
     pub state_batches: Vec<StateBatch>,
+    /// `[]int64`, in versions 0+; tag 10000.
+    pub ottla_notes: Vec<i64>,
 }
 
 impl Default for ShareSnapshotValue {
@@ -36,6 +38,7 @@ impl Default for ShareSnapshotValue {
             create_timestamp: 0,
             write_timestamp: 0,
             state_batches: Vec::new(),
+            ottla_notes: Vec::new(),
         }
     }
 }
@@ -55,10 +58,12 @@ impl Message for ShareSnapshotValue {
         let create_timestamp = r.i64()?;
         let write_timestamp = r.i64()?;
         let state_batches = r.structs(true, 20, version, StateBatch::decode)?;
+        let mut ottla_notes = Vec::new();
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 0 => delivery_complete_count = r.i32()?,
+                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
                 _ => r.skip_tag(),
             }
         }
@@ -71,6 +76,7 @@ impl Message for ShareSnapshotValue {
             create_timestamp,
             write_timestamp,
             state_batches,
+            ottla_notes,
         })
     }
 
@@ -84,10 +90,16 @@ impl Message for ShareSnapshotValue {
         w.i64(self.write_timestamp);
         w.structs(&self.state_batches, true, version, StateBatch::encode)?;
         let has_delivery_complete_count = self.delivery_complete_count != -1;
-        w.uvarint(u32::from(has_delivery_complete_count));
+        let has_ottla_notes = !self.ottla_notes.is_empty();
+        w.uvarint(u32::from(has_delivery_complete_count) + u32::from(has_ottla_notes));
         if has_delivery_complete_count {
             let mark = w.begin_tag(0);
             w.i32(self.delivery_complete_count);
+            w.end_tag(mark)?;
+        }
+        if has_ottla_notes {
+            let mark = w.begin_tag(10000);
+            w.numbers(&self.ottla_notes, true, Writer::i64)?;
             w.end_tag(mark)?;
         }
         Ok(())

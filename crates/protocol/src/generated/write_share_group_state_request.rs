@@ -80,6 +80,10 @@ pub struct PartitionData {
     pub delivery_complete_count: i32,
     /// `[]StateBatch`, in versions 0+.
     pub state_batches: Vec<StateBatch>,
+    /// `[]int64`, in versions 0+; tag 10000.
+    pub ottla_notes: Vec<i64>,
+    /// `int64`, in versions 0+; tag 10001.
+    pub ottla_valid_end: i64,
 }
 
 impl Default for PartitionData {
@@ -91,6 +95,8 @@ impl Default for PartitionData {
             start_offset: 0,
             delivery_complete_count: -1,
             state_batches: Vec::new(),
+            ottla_notes: Vec::new(),
+            ottla_valid_end: -1,
         }
     }
 }
@@ -103,7 +109,16 @@ impl PartitionData {
         let start_offset = r.i64()?;
         let delivery_complete_count = if version == 1 { r.i32()? } else { -1 };
         let state_batches = r.structs(true, 20, version, StateBatch::decode)?;
-        r.skip_tags()?;
+        let mut ottla_notes = Vec::new();
+        let mut ottla_valid_end = -1;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
+                10001 => ottla_valid_end = r.i64()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition,
             state_epoch,
@@ -111,6 +126,8 @@ impl PartitionData {
             start_offset,
             delivery_complete_count,
             state_batches,
+            ottla_notes,
+            ottla_valid_end,
         })
     }
 
@@ -123,7 +140,19 @@ impl PartitionData {
             w.i32(self.delivery_complete_count);
         }
         w.structs(&self.state_batches, true, version, StateBatch::encode)?;
-        w.uvarint(0);
+        let has_ottla_notes = !self.ottla_notes.is_empty();
+        let has_ottla_valid_end = self.ottla_valid_end != -1;
+        w.uvarint(u32::from(has_ottla_notes) + u32::from(has_ottla_valid_end));
+        if has_ottla_notes {
+            let mark = w.begin_tag(10000);
+            w.numbers(&self.ottla_notes, true, Writer::i64)?;
+            w.end_tag(mark)?;
+        }
+        if has_ottla_valid_end {
+            let mark = w.begin_tag(10001);
+            w.i64(self.ottla_valid_end);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
