@@ -184,6 +184,7 @@ impl HeapBytes for ConsumerGroupMemberMetadataValue {
             + texts(self.instance_id.iter().chain(&self.rack_id))
             + texts(&self.subscribed_topic_regex)
             + names(&self.subscribed_topic_names)
+            + names(&self.ottla_hidden_topics)
             + protocols.sum::<usize>()
     }
 }

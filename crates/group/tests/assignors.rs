@@ -153,7 +153,7 @@ fn an_expression_is_matched_again_only_for_the_acls_of_its_topics() {
                 topic_partitions: Some(Vec::new()),
                 ..Default::default()
             };
-            let may_describe = TopicFilter::new(move |_, _| may_describe);
+            let may_describe = TopicFilter::new("", move |_, _| may_describe);
             world.answer(
                 ConsumerGroupHeartbeat {
                     version: 1,

@@ -33,11 +33,17 @@ pub(crate) async fn heartbeat<E: Env>(
         });
     }
     let access = call.access.clone();
+    // ACLs name a principal and an address.
+    let (identity, authorizer) = (&call.peer.identity, &call.context.guard.authorizer);
+    let viewer = match authorizer {
+        Some(_) => format!("{} {}", identity.address, identity.principal),
+        None => String::new(),
+    };
     let request = ConsumerGroupHeartbeat {
         version: call.to.version,
         client_id: call.client_id.clone().unwrap_or_default(),
         client_host: client_host(&call),
-        may_describe: TopicFilter::new(move |image, topic| {
+        may_describe: TopicFilter::new(viewer, move |image, topic| {
             access.under(image).allows(Describe, Topic, topic)
         }),
         request,

@@ -95,7 +95,11 @@ fn classes<'a>(
 ) -> Classes<'a> {
     let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (index, (_, it)) in members.iter().enumerate() {
-        let subscription = (&it.subscribed_topic_regex, topic_list(it));
+        let subscription = (
+            &it.subscribed_topic_regex,
+            &it.ottla_hidden_topics,
+            topic_list(it),
+        );
         alike.entry(subscription).or_default().push(index);
     }
     let alike = Vec::from_iter(alike.into_values());

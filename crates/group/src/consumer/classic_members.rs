@@ -207,6 +207,7 @@ pub(super) fn convert(image: &Image, classic: &ClassicMember) -> Option<(Member,
             session_timeout_ms: classic.session_timeout_ms,
             supported_protocols: protocols.collect(),
         }),
+        ottla_hidden_topics: Vec::new(),
     };
     let owned = subscription.owned_partitions.iter();
     Some((

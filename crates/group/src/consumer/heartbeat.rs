@@ -67,8 +67,7 @@ impl Draft<'_, Consumer> {
             names_come_first = !new.subscribed_topic_names.is_empty();
         }
         self.subscribe(member_id, old.as_deref(), new);
-        let is_scanning = names_come_first
-            || pattern.is_some_and(|pattern| self.scan(&pattern, &heartbeat.may_describe));
+        let is_scanning = self.resolve(member_id, &heartbeat.may_describe, names_come_first);
         self.update_targets();
         let is_behind = caller.epoch != self.group.current(member_id).epoch;
         sometimes!(Uncommon: "a member has missed the answer with its epoch"
@@ -191,6 +190,10 @@ fn updated(old: Option<&Member>, heartbeat: &ConsumerGroupHeartbeat) -> Member {
     if request.member_epoch == JOIN_EPOCH {
         (kept.subscribed_topic_names, kept.subscribed_topic_regex) = (Vec::new(), Some(Str::new()));
     }
+    let regex = request.subscribed_topic_regex.as_ref();
+    if regex.or(kept.subscribed_topic_regex.as_ref()) != old.and_then(Consumer::shared_key) {
+        kept.ottla_hidden_topics.clear();
+    }
     let copy = |text: &Option<Str>| text.as_ref().map(Str::detached);
     Member {
         instance_id: copy(&request.instance_id).or(kept.instance_id),
@@ -207,5 +210,6 @@ fn updated(old: Option<&Member>, heartbeat: &ConsumerGroupHeartbeat) -> Member {
         },
         server_assignor: copy(&request.server_assignor).or(kept.server_assignor),
         classic_member_metadata: None,
+        ottla_hidden_topics: kept.ottla_hidden_topics,
     }
 }

@@ -22,7 +22,7 @@ use crate::incremental::{Change, Group, Protocol};
 use crate::record::Record;
 use crate::stored::StoredGroup;
 
-pub(crate) use patterns::Scan;
+pub(crate) use patterns::Scans;
 pub use patterns::TopicFilter;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,10 +99,9 @@ impl Group<Consumer> {
     /// The topics of a member. One can appear twice.
     fn subscription<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a Str> {
         let matched = Consumer::shared_key(member).and_then(|pattern| self.shared.get(pattern));
-        member
-            .subscribed_topic_names
-            .iter()
-            .chain(matched.into_iter().flat_map(|it| &it.topics))
+        let matched = matched.into_iter().flat_map(|it| &it.topics);
+        let visible = matched.filter(|it| member.ottla_hidden_topics.binary_search(it).is_err());
+        member.subscribed_topic_names.iter().chain(visible)
     }
 }
 

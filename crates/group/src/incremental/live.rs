@@ -1,7 +1,6 @@
 //! The soft state of a group with members: deadlines, and results that can be computed again.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use protocol::Str;
 use state_machine::With;
@@ -31,7 +30,7 @@ pub(crate) struct Notes {
     pub assign_from: Mono,
     /// The metadata offset and the group epoch at which the group's topics were last looked up.
     pub refreshed: Option<(NextOffset, i32)>,
-    pub scans: SharedMap<Str, Arc<crate::consumer::Scan>>,
+    pub scans: SharedMap<Str, crate::consumer::Scans>,
     pub streams: crate::streams::Notes,
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! topic NAME PARTITIONS                 creates a topic or adds partitions; the name is one letter
 //! set KEY=VALUE ...                     `group.` keys are the broker's, the others those of group g
-//! beat MEMBER EPOCH [topics=t+u] [regex=] [hidden=TOPIC] [owns=t0+t1] [instance=] [assignor=] [v=1]
+//! beat MEMBER EPOCH [topics=t+u] [regex=] [user=] [hidden=TOPIC] [owns=t0+t1] [instance=] [assignor=] [v=1]
 //! thread MEMBER EPOCH [process=] [owns=A0+S1] [reads=t+u] [stop=true]
 //! show | show-streams
 //! ```
@@ -74,7 +74,9 @@ pub(super) fn request(command: &Command<'_>) -> Request {
             topic_partitions: option("owns", "").map(|text| units(text).map(owned).collect()),
         };
         let hidden = command.text("hidden");
-        let may_describe = TopicFilter::new(move |_, topic| hidden.as_deref() != Some(topic));
+        let viewer = command.text("user").unwrap_or_default();
+        let may_describe =
+            TopicFilter::new(viewer, move |_, topic| hidden.as_deref() != Some(topic));
         return ConsumerGroupHeartbeat {
             version: command.number("v", 1),
             client_id,
