@@ -10,7 +10,7 @@ use state_machine::Step;
 use txn::TransactionCoordinator;
 
 use crate::ledger::Ledger;
-use crate::{Cleaner, Errands, FirstBatches, Replication, Tiers};
+use crate::{Cleaner, Errands, FirstBatches, Holds, Replication, Tiers};
 
 /// The settings of all shards.
 #[derive(Clone)]
@@ -32,6 +32,7 @@ pub struct ShardConfig {
     /// Limits the compaction of the whole node.
     pub cleaner: Arc<Cleaner>,
     pub first_batches: Arc<FirstBatches>,
+    pub holds: Arc<Holds>,
     pub ledger: Arc<Ledger>,
     pub replication: Arc<Replication>,
     /// `None` on a node without a bucket.

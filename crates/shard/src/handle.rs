@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use types::{ErrorCode, TopicPartition};
 
 use crate::ledger::Ledger;
-use crate::{FirstBatches, Produce, Replication, ShardMap, ShardMessage, Tiers};
+use crate::{FirstBatches, Holds, Produce, Replication, ShardMap, ShardMessage, Tiers};
 
 /// The queues of all shards, and the state that they share with the handlers.
 pub struct Shards<D: Disk> {
@@ -17,6 +17,7 @@ pub struct Shards<D: Disk> {
     pub logs: Logs<D>,
     pub replication: Arc<Replication>,
     pub first_batches: Arc<FirstBatches>,
+    pub holds: Arc<Holds>,
     pub ledger: Arc<Ledger>,
     /// `None` on a node without a bucket.
     pub tiers: Option<Arc<Tiers>>,

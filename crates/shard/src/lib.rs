@@ -57,6 +57,7 @@ pub use self::diskless::upload::upload_buffer;
 pub use self::errands::{Errand, Errands, MarkerOrder};
 pub use self::handle::{ByShard, Shards};
 pub use self::maintain::cleaner::Cleaner;
+pub use self::maintain::holds::Holds;
 pub use self::map::{ShardMap, place_among};
 pub use self::message::{
     Budget, Credit, DeleteRecords, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition,

@@ -40,6 +40,8 @@ pub enum ShardMessage<D: env::Disk> {
     RefusedForRoom(TopicPartition),
     /// A disk is full, or its logs have preallocated too much.
     MakeRoom,
+    /// The retention of this partition waits in [`crate::Holds`], and should look again.
+    Retain(TopicPartition),
     /// The answer of a transaction coordinator.
     Verified(Box<Verification>, Result<(), ErrorCode>),
     Markers(Vec<WriteMarker>),

@@ -6,12 +6,14 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `state` | that state, and how two versions of it are merged |
+//! | `notes` | what is stored beside it: the counts of records that were given up, and who has written it |
 //! | [`coordinator`] | stores it in `__share_group_state` |
 //! | [`partition`] | decides on the leader who gets which record |
 //! | [`session`] | the partitions that each member fetches from a broker |
 //!
 //! The members of share groups and their assignments are in the crate `group`.
 
+mod notes;
 mod state;
 
 pub mod coordinator;
@@ -19,4 +21,5 @@ pub mod coordinator;
 pub mod partition;
 pub mod session;
 
+pub use notes::{Cause, Loss, Losses, Notes, Writer};
 pub use state::{DeliveryState, ShareKey, StateBatch, merge};

@@ -7,6 +7,8 @@ use std::str::FromStr;
 use protocol::Str;
 use types::{Offset, PartitionIndex, TopicPartition};
 
+use crate::Notes;
+
 /// Names a share partition. As a text it is `GROUP:TOPIC_ID:PARTITION`, the key of FindCoordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShareKey {
@@ -145,6 +147,24 @@ pub fn merge(old: &[StateBatch], new: &[StateBatch], start_offset: Offset) -> Ve
         first.first_offset = first.first_offset.max(start_offset);
     }
     merged
+}
+
+/// Forgets all that a state says about the offsets from `end` on. Returns whether it has said anything.
+pub(crate) fn truncate(
+    end: Offset,
+    start_offset: &mut Offset,
+    batches: &mut Vec<StateBatch>,
+    notes: &mut Notes,
+) -> bool {
+    let is_beyond = (*start_offset).max(notes.deleted_end) > end
+        || batches.iter().any(|it| it.last_offset >= end);
+    *start_offset = end.min(*start_offset);
+    notes.deleted_end = end.min(notes.deleted_end);
+    batches.retain_mut(|it| {
+        it.last_offset = it.last_offset.min(end.plus(-1));
+        it.first_offset < end
+    });
+    is_beyond
 }
 
 /// Merges batches that can be in any order.

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use metadata::Image;
 use ottla_share::coordinator::{
-    Delete, Initialize, Read, Record, Request, Response, ShareCoordinator, Soft, State, Write,
+    Delete, Initialize, List, Read, Record, Request, Response, ShareCoordinator, Soft, State, Write,
 };
-use ottla_share::{ShareKey, StateBatch};
+use ottla_share::{Notes, ShareKey, StateBatch, Writer};
 use protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 use state_machine::{Decision, KeyValue, Kind, LogRecord, StateMachine, Ticket};
 use types::{
-    ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, PartitionIndex, TopicPartition, Uuid,
-    Wall,
+    BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, PartitionIndex,
+    TopicPartition, Uuid, Wall,
 };
 
 const TOPIC: Uuid = Uuid([7; 16]);
@@ -121,6 +121,16 @@ impl Host {
 
     /// Writes that the record two after `start` is accepted.
     fn write(&mut self, state_epoch: i32, leader_epoch: i32, start: i64) -> Result<(), ErrorCode> {
+        self.write_after(None, (state_epoch, leader_epoch), start)
+    }
+
+    /// The same, by a leader whose log is truncated at `valid_end`.
+    fn write_after(
+        &mut self,
+        valid_end: Option<Offset>,
+        (state_epoch, leader_epoch): (i32, i32),
+        start: i64,
+    ) -> Result<(), ErrorCode> {
         self.ask(Write {
             key: key(),
             state_epoch,
@@ -128,6 +138,14 @@ impl Host {
             start_offset: Offset(start),
             delivery_complete_count: 1,
             batches: accepted(start + 2, start + 2),
+            notes: Notes {
+                writer: valid_end.map(|epoch_start| Writer {
+                    epoch: LeaderEpoch(leader_epoch),
+                    epoch_start,
+                }),
+                ..Notes::default()
+            },
+            valid_end,
         })
     }
 }
@@ -151,6 +169,7 @@ fn state(state_epoch: i32, start: i64, batches: Vec<StateBatch>) -> Result<State
         state_epoch,
         start_offset: Offset(start),
         batches,
+        notes: Notes::default(),
     })
 }
 
@@ -225,4 +244,38 @@ fn the_state_of_a_deleted_topic_is_removed_and_then_no_timer_runs() {
     host.advance(PRUNE_MS);
     assert_eq!(host.log_start, host.log.len());
     assert_eq!(host.core.deadline(&host.soft), None);
+}
+
+#[test]
+fn only_the_first_write_of_a_leader_truncates_the_state() {
+    let mut host = Host::new();
+    host.initialize(1, 0).unwrap();
+    host.write(1, 0, 100).unwrap();
+    host.read(1).unwrap();
+    let truncate = |host: &mut Host| {
+        host.write_after(Some(Offset(60)), (1, 1), 50).unwrap();
+        host.fail_over();
+        let state = host.read(1).unwrap();
+        (state.start_offset.0, state.batches)
+    };
+    assert_eq!(truncate(&mut host), (60, Vec::new()));
+    host.write_after(Some(Offset(60)), (1, 1), 70).unwrap();
+    assert_eq!(truncate(&mut host), (70, accepted(72, 72)));
+}
+
+#[test]
+fn a_broker_gets_the_list_of_its_share_partitions_or_an_error() {
+    let mut host = Host::new();
+    host.initialize(1, 5).unwrap();
+    let known = host.image.position().0.0;
+    let mut list = |leader, metadata_end| {
+        let (leader, metadata_end) = (BrokerId(leader), NextOffset(metadata_end));
+        host.ask(List {
+            leader,
+            metadata_end,
+        })
+        .map(|it| it.len())
+    };
+    assert_eq!([list(1, known), list(2, known)], [Ok(1), Ok(0)]);
+    assert!(list(2, known + 1).is_err());
 }

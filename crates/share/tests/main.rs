@@ -3,5 +3,6 @@
 mod queue;
 
 mod coordinator;
+mod losses;
 mod mutants;
 mod partition;

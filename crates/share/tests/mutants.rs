@@ -1,6 +1,7 @@
 //! Stories that must pass, and must fail with their planted bugs.
 
 use crate::queue::{ACCEPT, RELEASE, demand, queue_of};
+use ottla_share::Notes;
 use ottla_share::partition::{Demand, Input, Settings, SharePartition};
 use types::{ErrorCode, Now, Offset};
 
@@ -35,7 +36,13 @@ fn no_record_is_begun_while_writes_fail() {
 }
 
 fn a_start_that_is_not_stored_is_not_chosen_again() {
-    let loaded = SharePartition::load(Now::default(), Settings::default(), Offset(100), &[]);
+    let loaded = SharePartition::load(
+        Now::default(),
+        Settings::default(),
+        Offset(100),
+        &[],
+        &Notes::default(),
+    );
     assert!(!loaded.is_at_rest());
 }
 

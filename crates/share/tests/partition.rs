@@ -209,20 +209,6 @@ fn aborted_batches_markers_and_compacted_offsets_are_passed() {
 }
 
 #[test]
-fn the_start_of_the_log_passes_acquired_records() {
-    let mut q = queue_of(6, |_| {});
-    q.take("a", 4);
-    assert_eq!(q.step(Input::LogStart(Offset(2))), "write from 2");
-    assert_eq!(
-        q.ack("a", (0, 2), &[RELEASE]),
-        "write from 2, 2-2 Available#1; ok"
-    );
-    assert_eq!(q.take("b", 9), "2-2#2, 4-5#1");
-    assert_eq!(q.step(Input::LogStart(Offset(9))), "write from 9");
-    assert!(q.core.is_at_rest());
-}
-
-#[test]
 fn a_record_is_archived_only_after_its_dead_letter() {
     let mut q = queue_of(2, |it| (it.has_dead_letters, it.delivery_limit) = (true, 2));
     q.take("a", 2);
@@ -276,14 +262,11 @@ fn a_record_waits_for_its_header_and_for_the_delay_of_its_topic() {
         }
     });
     let mut builder = BatchBuilder::new(Codec::None);
-    for (timestamp, at) in [(0, "900"), (0, "soon"), (300, "50")] {
+    for (timestamp, at) in [(0, "900"), (0, "0"), (300, "50")] {
         let headers = [Header::new("at", Some(Bytes::from(at)))];
         builder.append(TimestampMs(timestamp), None, None, &headers);
     }
     q.log = vec![builder.build()];
-    let rules = &q.core.settings().rules;
-    let malformed = |from| LogRead::new(Offset(from), &q.log, &[], rules, 1 << 20).malformed_time;
-    assert_eq!([malformed(0), malformed(2)], [Some(Offset(1)), None]);
     assert_eq!(q.take("a", 9), "");
     for (ms, expected) in [(100, "1-1#1"), (400, "2-2#1"), (900, "0-0#1")] {
         assert_eq!(q.core.deadline(q.now()), Some(Mono(0).after_ms(ms)));
@@ -351,23 +334,6 @@ fn new_rules_keep_the_order_of_records_that_are_held() {
 }
 
 #[test]
-fn a_deleted_record_keeps_its_place_until_it_has_its_dead_letter() {
-    let mut q = queue_of(5, |it| it.has_dead_letters = true);
-    q.take("a", 3);
-    q.ack("a", (1, 1), &[REJECT]);
-    assert_eq!(
-        q.step(Input::LogStart(Offset(4))),
-        "write from 1, 2-3 Archived#1, 2 complete"
-    );
-    assert_eq!(q.step(Input::LogStart(Offset(4))), "");
-    assert_eq!(q.take("b", 9), "4-4#1");
-    assert_eq!(
-        q.step(Input::DeadLettersWritten(NextOffset(4))),
-        "write from 4"
-    );
-}
-
-#[test]
 fn an_operator_sees_and_releases_what_a_member_holds() {
     let mut q = queue_of(4, |it| it.backoff_ms = 9_000);
     let _ = (q.take("a", 2), q.at(1_000), q.take("b", 1), q.at(3_000));
@@ -409,7 +375,13 @@ fn a_delay_ends_for_good_if_an_operator_names_the_record() {
         });
     }
     let (start, batches) = &q.stored;
-    q.core = SharePartition::load(q.now(), q.core.settings().clone(), *start, batches);
+    q.core = SharePartition::load(
+        q.now(),
+        q.core.settings().clone(),
+        *start,
+        batches,
+        &q.notes,
+    );
     q.step(Input::Timer);
     assert_eq!(q.take("a", 9), "1-1#2");
 }
@@ -459,7 +431,13 @@ fn a_delayed_record_is_not_read_again_after_a_load() {
     assert_eq!(q.take("a", 9), "1-1#1");
     q.ack("a", (1, 1), &[ACCEPT]);
 
-    let loaded = SharePartition::load(q.now(), q.core.settings().clone(), q.stored.0, &q.stored.1);
+    let loaded = SharePartition::load(
+        q.now(),
+        q.core.settings().clone(),
+        q.stored.0,
+        &q.stored.1,
+        &q.notes,
+    );
     let before = std::mem::replace(&mut q.core, loaded);
     q.core.keep_inspections(&before);
     q.at(999);

@@ -72,6 +72,10 @@ impl Coordinator {
         }
     }
 
+    pub fn given_up(&self) -> i64 {
+        self.stored().1.notes.losses.counts().map(|it| it.1).sum()
+    }
+
     fn stored(&self) -> (i32, &Progress) {
         let (_, snapshot) = self.0.partitions().next().expect("it is initialised first");
         let Snapshot {

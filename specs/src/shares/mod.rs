@@ -20,10 +20,12 @@ const ONE_HOLDER: &str = "SH2: a leader lets one member hold a record, and only 
 const COUNTED: &str = "SH3: each stored delivery counts, and none is beyond the limit";
 const FINAL: &str = "SH4: the stored start offset never goes back, and a finished record stays so";
 const DURABLE: &str = "SH5: an acknowledgement is answered when it is stored";
-const NONE_SKIPPED: &str = "SH6: a record is finished only by its member or by the limit";
+const NONE_SKIPPED: &str =
+    "SH6: a record is finished only by its member, the limit or its deletion";
 const FENCED: &str = "SH7: only the newest leader of the newest state writes";
 const BOUNDED: &str = "SH8: no more records are unfinished than the window allows";
 const LETTER: &str = "SH10: a record that was given up is archived after its dead letter";
+const TRACED: &str = "SH10: a record that was given up is counted in the same write";
 const ORDERED: &str = "SH11: a record is delivered after the earlier ones with its key are over";
 const WAITS: &str = "SH12: a record is delivered after its time, and again after its back-off";
 const DRAINS: &str = "V12: a member that accepts everything empties the queue";
@@ -81,6 +83,8 @@ pub(crate) enum Event {
     FailOver,
     /// Retention deletes the first record.
     Delete,
+    /// A leader looks at the start of the log, although no member fetches.
+    Visit,
     /// The request that has initialised the state arrives again.
     Initialize,
     /// An operator resets the group to offset 0.
@@ -125,7 +129,7 @@ impl Model for Shares {
                 Event::Release | Event::Reject | Event::Renew => {
                     actions.extend(grants().map(|grant| Action::Say(grant, event)));
                 }
-                Event::Tick | Event::Expire | Event::Leave | Event::LateWrite => {
+                Event::Tick | Event::Expire | Event::Leave | Event::LateWrite | Event::Visit => {
                     actions.extend(leaders.clone().map(|it| Action::HappenAt(it, event)));
                 }
                 _ => actions.push(Action::Happen(event)),
@@ -153,6 +157,7 @@ impl Model for Shares {
             FENCED,
             BOUNDED,
             LETTER,
+            TRACED,
             ORDERED,
             WAITS,
             CORE_CHECKS

@@ -8,7 +8,7 @@ use crate::parts::Bounds;
 #[rustfmt::skip]
 const EVERYTHING: Bounds<Event> = &[
     (3, Release), (2, Reject), (1, Renew), (1, Tick), (2, Expire), (1, Leave), (2, LateWrite),
-    (2, FailOver), (1, Delete), (1, Initialize), (1, Reset),
+    (2, FailOver), (1, Delete), (1, Visit), (1, Initialize), (1, Reset),
 ];
 
 fn model(keys: &'static str, bounds: Bounds<Event>) -> Shares {
@@ -59,6 +59,7 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["SHR-06", "SHR-start"]),
         Scenario::new("m10-letters", with_letters(model("xx", &[(1, Reject), (1, FailOver)])))
             .kills(&["SHR-letter"]),
+        Scenario::new("m10-deletions", with_letters(model("xx", &[(1, Release), (1, Delete), (1, Visit), (1, FailOver)]))),
         Scenario::new("m10-keys", model("xxy", &[(1, Release), (1, Expire)]))
             .kills(&["SHR-key"]),
         Scenario::new("m10-walks", with_letters(model("xxyx", EVERYTHING))).by_walks(300),

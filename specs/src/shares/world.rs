@@ -15,7 +15,7 @@ use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, Wall};
 use super::coordinator::{Coordinator, KEY};
 use super::{
     Action, BOUNDED, COUNTED, DELIVERY_LIMIT, DURABLE, Event, FENCED, FINAL, LETTER, NONE_SKIPPED,
-    ONE_HOLDER, ORDERED, Shares, UNFINISHED_MAX, WAITS,
+    ONE_HOLDER, ORDERED, Shares, TRACED, UNFINISHED_MAX, WAITS,
 };
 use crate::parts::{Broken, Shared, Spent};
 
@@ -148,6 +148,9 @@ impl World {
                 self.advance(leader, self.leaders[leader].now.after_ms(1))?;
             }
             Action::HappenAt(leader, Event::Expire) => self.expire(leader)?,
+            Action::HappenAt(leader, Event::Visit) => {
+                self.step(leader, Input::LogStart(Offset(self.log.start)))?;
+            }
             Action::HappenAt(leader, Event::Leave) => self.leave(leader)?,
             Action::HappenAt(leader, _) => {
                 self.late_writes.push(self.leaders[leader].write.take()?);
@@ -238,7 +241,13 @@ impl World {
             NO_START => Offset(self.log.end),
             start => start,
         };
-        let core = SharePartition::load(Now::default(), settings, start, &state.batches);
+        let core = SharePartition::load(
+            Now::default(),
+            settings,
+            start,
+            &state.batches,
+            &state.notes,
+        );
         *self.leaders[leader] = Leader {
             core: Some(core),
             state_epoch: state.state_epoch,
@@ -252,8 +261,6 @@ impl World {
         let from = self.leaders[leader].core.as_ref()?.next_offset(Offset(0))?;
         if from.0 < self.log.start {
             let start = Offset(self.log.start);
-            // A record that waits for its dead letter stays, and the members lose the others.
-            self.leaders[leader].locks[..start.0 as usize].fill(None);
             return self.step(leader, Input::LogStart(start)).map(drop);
         }
         let batch = |offset: i64| LogBatch {
@@ -465,9 +472,12 @@ impl World {
                         start_offset: write.start_offset,
                         delivery_complete_count: write.delivery_complete_count,
                         batches: write.batches.clone(),
+                        notes: write.notes,
+                        valid_end: None,
                     });
                 }
                 Effect::WriteDeadLetters(letters) => it.letters.clone_from(letters),
+                Effect::GaveUp(_) => {}
                 Effect::Answer(token, result) => self.answered(leader, *token, result.is_ok()),
             }
         }
@@ -477,21 +487,21 @@ impl World {
     fn check_stored(&mut self, model: &Shares, before: &Coordinator) {
         let now = &self.coordinator;
         (self.broken).unless(now.start_offset() >= before.start_offset(), FINAL);
-        for offset in self
-            .first_delivered
-            .unwrap_or(self.log.end)
-            .max(self.log.start)..self.log.end
-        {
+        let mut given_up = 0;
+        for offset in self.first_delivered.unwrap_or(self.log.end)..self.log.end {
             let (record, state) = (self.records[offset as usize], now.state_of(offset));
             let stays = state.is_finished() || !before.state_of(offset).is_finished();
             self.broken.unless(stays, FINAL);
             if state != DeliveryState::Available && !record.is_accepted {
-                self.broken.unless(record.may_be_given_up, NONE_SKIPPED);
+                given_up += 1;
+                let has_reason = record.may_be_given_up || offset < self.log.start;
+                self.broken.unless(has_reason, NONE_SKIPPED);
                 let needs_letter = model.has_dead_letters && state.is_finished();
                 self.broken
                     .unless(record.has_letter || !needs_letter, LETTER);
             }
         }
+        self.broken.unless(now.given_up() >= given_up, TRACED);
     }
 }
 

@@ -16,7 +16,7 @@ use protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsReq
 use protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as DescribedGroup,
     DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
-    DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
+    DescribeShareGroupOffsetsResponseTopic as DescribedTopic, OttlaGivenUp,
 };
 use protocol::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
@@ -44,6 +44,7 @@ pub(crate) async fn describe<E: Env>(
     call: Call<'_, E>,
     request: DescribeShareGroupOffsetsRequest,
 ) -> Reply {
+    let wants_given_up = request.ottla_wants_given_up;
     let (mut named, mut asked) = (Repeats::new(), Vec::new());
     for group in request
         .groups
@@ -79,6 +80,15 @@ pub(crate) async fn describe<E: Env>(
                         offsets(&context, &leaders, &access, &described.group_id, topics).await
                 }
                 Err(error) => described.error_code = error.0,
+            }
+            if !wants_given_up {
+                for it in described
+                    .topics
+                    .iter_mut()
+                    .flat_map(|it| &mut it.partitions)
+                {
+                    (it.ottla_given_up, it.ottla_given_up_at) = (Vec::new(), 0);
+                }
             }
             response.groups.push(described);
         }
@@ -176,6 +186,13 @@ fn describe_partition(
     match summary {
         Some(Ok(summary)) => {
             (it.start_offset, it.leader_epoch) = (summary.start_offset.0, summary.leader_epoch.0);
+            let losses = summary.notes.losses;
+            let given_up = losses.counts().filter(|(_, records)| *records > 0);
+            let given_up = given_up.map(|(cause, records)| OttlaGivenUp {
+                cause: Str::from_static(cause.name()),
+                records,
+            });
+            (it.ottla_given_up, it.ottla_given_up_at) = (given_up.collect(), losses.last.0);
             // Without a leader the lag is unknown, but the start offset is still of use.
             if let Some(end) = end.filter(|_| summary.delivery_complete_count >= 0) {
                 let finished = it

@@ -65,6 +65,7 @@ pub use self::counters::{Counts, Latencies, ListenerCounts, TopicCounts};
 pub use self::lag::{GroupLag, PartitionLag, unread};
 pub(crate) use self::leaders::Leaders;
 pub use self::pushes::Push;
+pub use self::shares::GivenUp;
 pub(crate) use self::spans::Recording;
 pub use self::spans::{Header, Phase, Span, SpanPartition, Tracer};
 pub use self::survey::Survey;
@@ -97,6 +98,8 @@ pub struct Sample {
     pub groups: Vec<GroupLag>,
     /// How many more it has. They have no members, and were used least recently.
     pub groups_omitted: usize,
+    /// For each topic of the share groups among them, those with members first.
+    pub given_up: Vec<GivenUp>,
     pub quorum: Option<QuorumSample>,
     pub dirs: Vec<DirSample>,
     /// How far the wall clock has jumped ahead within the last hour.
@@ -202,6 +205,7 @@ impl<E: Env> Monitor<E> {
         Sample {
             groups,
             groups_omitted: omitted + shares.omitted,
+            given_up: shares.given_up,
             replicas,
             quorum,
             dirs,

@@ -9,18 +9,26 @@ use flow::wait::within;
 use futures_util::future::join_all;
 use group::GroupSample;
 use protocol::Str;
-use share::ShareKey;
 use share::coordinator::{NO_START, Summarize};
+use share::{Losses, ShareKey};
 use types::TopicPartition;
 
 use super::{ANSWER_MS, IDLE_SHARE_GROUPS_MAX};
 use crate::context::Context;
 use crate::share::state;
 
+/// The records of a topic that a share group has passed, although no member has accepted them.
+pub struct GivenUp {
+    pub group_id: Str,
+    pub topic: Str,
+    pub losses: Losses,
+}
+
 /// What is missing in the samples of share groups.
 pub(super) struct Shares {
     /// By group and partition: how many records after the start offset are finished.
     pub finished: BTreeMap<(Str, TopicPartition), i64>,
+    pub given_up: Vec<GivenUp>,
     /// Whether all share coordinators have answered.
     pub is_complete: bool,
     /// How many groups without members were left out.
@@ -58,23 +66,32 @@ pub(super) async fn add_offsets<E: Env>(
         }
     }
     let (mut finished, mut is_complete) = (BTreeMap::new(), true);
+    let mut given_up = Vec::new();
     for (place, topic, summaries) in join_all(asked).await {
         if summaries.iter().any(Option::is_none) {
             is_complete = false;
             continue;
         }
         let (group, mut offsets) = (&mut groups[place], Vec::new());
+        let mut losses = Losses::default();
         for (id, summary) in summaries.into_iter().flatten() {
+            losses.add(&summary.notes.losses);
             if summary.start_offset != NO_START {
                 let count = summary.delivery_complete_count.max(0);
                 finished.insert((group.group_id.clone(), id), count.into());
                 offsets.push((id.partition.0, summary.start_offset));
             }
         }
+        given_up.push(GivenUp {
+            group_id: group.group_id.clone(),
+            topic: topic.clone(),
+            losses,
+        });
         group.offsets.push((topic, offsets));
     }
     Shares {
         finished,
+        given_up,
         is_complete,
         omitted,
     }

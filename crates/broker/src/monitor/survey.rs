@@ -181,7 +181,10 @@ impl<E: Env> Monitor<E> {
             topics: None,
         };
         let groups = groups.iter().map(all_of).collect();
-        let request = DescribeShareGroupOffsetsRequest { groups };
+        let request = DescribeShareGroupOffsetsRequest {
+            groups,
+            ..Default::default()
+        };
         let mut commits = Vec::new();
         for group in self.leaders.call(image, broker, &request).await?.groups {
             let group_id = group.group_id.detached();

@@ -157,7 +157,7 @@ apis! {
     ReadShareGroupStateRequest 0..=0, 64 * KIB => share_state::handle;
     WriteShareGroupStateRequest 0..=1, 0 => share_state::handle;
     DeleteShareGroupStateRequest 0..=0, MIB => share_state::handle;
-    ReadShareGroupStateSummaryRequest 0..=1, MIB => share_state::handle;
+    ReadShareGroupStateSummaryRequest 0..=1, MIB => share_state::summarize;
     StreamsGroupHeartbeatRequest 0..=1, MIB => streams_groups::heartbeat;
     StreamsGroupDescribeRequest 0..=1, MIB => streams_groups::describe;
     DescribeShareGroupOffsetsRequest 0..=1, 256 * KIB => share_offsets::describe;

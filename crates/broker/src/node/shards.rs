@@ -8,7 +8,9 @@ use group::GroupConfig;
 use metadata::Image;
 use shard::flight::{FlightRecorder, ShardRecorder};
 use shard::ledger::Ledger;
-use shard::{Cleaner, Errands, FirstBatches, Replication, Shard, ShardConfig, ShardMessage, Tiers};
+use shard::{
+    Cleaner, Errands, FirstBatches, Holds, Replication, Shard, ShardConfig, ShardMessage, Tiers,
+};
 use storage::Logs;
 use storage::journal::Size;
 use tokio::sync::{mpsc, oneshot};
@@ -24,6 +26,7 @@ const QUEUE: usize = 1024;
 pub(super) struct ShardTasks<E: Env> {
     pub queues: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
     pub first_batches: Arc<FirstBatches>,
+    pub holds: Arc<Holds>,
     pub ledger: Arc<Ledger>,
     pub flight_recorder: Option<FlightRecorder>,
     tasks: Vec<<E::Spawner as Spawner>::Task>,
@@ -68,6 +71,7 @@ impl<E: Env> ShardTasks<E> {
             errands,
             cleaner,
             first_batches: Arc::default(),
+            holds: Arc::default(),
             ledger,
             replication: replication.clone(),
             tiers: tiers.clone(),
@@ -97,6 +101,7 @@ impl<E: Env> ShardTasks<E> {
         ShardTasks {
             queues,
             first_batches: shard_config.first_batches,
+            holds: shard_config.holds,
             ledger: shard_config.ledger,
             flight_recorder,
             tasks,

@@ -45,6 +45,7 @@ use crate::net::listener;
 use crate::node::clock_watch;
 use crate::node::disk_watch::DiskWatch;
 use crate::program::Process;
+use crate::share::patrol;
 
 /// How often a node says what it is waiting for.
 const REPORT_MS: i64 = 10_000;
@@ -270,6 +271,7 @@ impl<E: Env> Node<E> {
             logs,
             replication,
             first_batches: shards.first_batches.clone(),
+            holds: shards.holds.clone(),
             ledger: shards.ledger.clone(),
             tiers,
         };
@@ -307,6 +309,7 @@ impl<E: Env> Node<E> {
                 "transactions",
                 run_errands(context.coordinators.clone(), errand_queue),
             );
+            (node.tasks).spawn("queues", patrol::run(context.share.clone()));
             node.start_broker(incarnation_id, began, tally);
             node.watch_log_dirs();
             if let Some(links) = context.cluster.process.links.clone() {

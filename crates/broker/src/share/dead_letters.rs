@@ -2,7 +2,7 @@
 //!
 //! A letter can be written twice, but is never dropped. If the topic cannot take it, the record stays
 //! in the state *Archiving*, and the node logs why. If the log no longer has the record, its letter has only
-//! the headers.
+//! the headers. A long run of such records gets one letter, so that a deletion never fills a disk.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,10 +18,10 @@ use partition::Acks;
 use peers::Peers;
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::{Message, ProduceRequest, Records, Str};
-use records::{Batch, BatchBuilder, Codec, Record, RecordIter};
+use records::{Batch, BatchBuilder, Codec, Header, Record, RecordIter};
 use shard::{Isolation, Produce, ShardMessage, Unsynced, policy};
-use share::ShareKey;
 use share::partition::{DeadLetter, whole_batches};
+use share::{Cause, ShareKey};
 use tokio::sync::{Semaphore, oneshot};
 use types::{
     BrokerId, ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, Uuid,
@@ -38,6 +38,11 @@ use crate::share::services::ShareServices;
 const WRITES_MAX: usize = 4;
 /// A write decompresses no further batch after so many bytes, so that others get their turns.
 const DECODED_BYTES_MAX: usize = 8 << 20;
+
+/// More neighbouring records than these share one letter, if the log no longer has them.
+const GONE_RECORDS_MAX: i64 = 10_000;
+/// The header of that letter with the offset of its last record.
+const LAST_OFFSET: &str = "__dlq.errors.last.offset";
 
 pub(crate) struct DeadLetterSender<E: Env> {
     peers: Peers<E>,
@@ -140,6 +145,7 @@ pub(super) async fn write<E: Env>(
         now: services.env.clock().wall().into(),
         bytes_max: usize::try_from(bytes_max).unwrap_or(0),
         decompressed_bytes_max: services.cluster.config.limits.decompressed_bytes_max,
+        log_start,
         builder: BatchBuilder::new(Codec::None),
     };
     let read_end = (batches.last()).map_or(log_start.end_before(), |it| it.header().next_offset());
@@ -192,6 +198,8 @@ struct Writer {
     now: TimestampMs,
     bytes_max: usize,
     decompressed_bytes_max: usize,
+    /// The records before this offset are gone.
+    log_start: Offset,
     builder: BatchBuilder,
 }
 
@@ -237,13 +245,26 @@ impl Writer {
         let mut records = records.into_iter().flatten().flatten().peekable();
         for letter in letters {
             let own = &letter.offsets;
-            for offset in own.start.max(offsets.start)..own.end.min(offsets.end) {
+            let mut own = own.start.max(offsets.start)..own.end.min(offsets.end);
+            let gone_end = own.end.min(self.log_start.0);
+            if letter.cause == Cause::Deleted && gone_end - own.start > GONE_RECORDS_MAX {
+                let last = Header::new(LAST_OFFSET, Some(Bytes::from((gone_end - 1).to_string())));
+                if !self.add(letter, without_content(own.start), Some(last)) {
+                    return own.start;
+                }
+                own.start = gone_end;
+            }
+            for offset in own {
                 if let Some(next) = records.peek_mut().filter(|_| mutant!("SHR-copy")) {
                     next.offset = Offset(offset);
                 }
                 while records.next_if(|it| it.offset.0 < offset).is_some() {}
                 let record = records.next_if(|it| it.offset.0 == offset);
-                if !self.add(letter, record.unwrap_or_else(|| without_content(offset))) {
+                if !self.add(
+                    letter,
+                    record.unwrap_or_else(|| without_content(offset)),
+                    None,
+                ) {
                     return offset;
                 }
             }
@@ -252,9 +273,10 @@ impl Writer {
     }
 
     /// Returns false if the batch is full. A record that is too large for the topic is not copied.
-    fn add(&mut self, letter: &DeadLetter, mut copy: Record) -> bool {
+    fn add(&mut self, letter: &DeadLetter, mut copy: Record, last: Option<Header>) -> bool {
         let (offset, index) = (copy.offset, self.key.partition.partition);
         let headers = letter.headers(&self.key.group_id, &self.topic, index, offset);
+        let headers = Vec::from_iter(headers.into_iter().chain(last));
         copy.headers.extend(headers.clone());
         let (key, value) = (copy.key.as_deref(), copy.value.as_deref());
         if self.builder.size_with(self.now, key, value, &copy.headers) <= self.bytes_max {
@@ -370,7 +392,6 @@ async fn append_here<E: Env>(
 
 #[cfg(test)]
 mod tests {
-    use share::partition::Cause;
     use types::Uuid;
 
     use super::*;
@@ -398,6 +419,7 @@ mod tests {
                 now: TimestampMs(0),
                 bytes_max: 1_000,
                 decompressed_bytes_max: 1 << 20,
+                log_start: Offset(0),
                 builder: BatchBuilder::new(Codec::None),
             };
             let letter = DeadLetter {

@@ -1,10 +1,13 @@
 //! The task of one share partition on the leader of its partition.
 //!
-//! The first fetch starts it. It ends when this node stops leading, or after a minute without use.
+//! The first fetch starts it, or a visit of the patrol (`visits`). It ends when this node stops leading, after a
+//! minute without use, or when a visit is over that nobody else has joined.
 //! It waits only for its next event. Reads of the log (`fetches`), writes of state, and dead letters are
 //! jobs that run beside each other.
 
 mod fetches;
+mod losses;
+mod visits;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,25 +18,29 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use metadata::Image;
 use protocol::Str;
-use shard::{Isolation, OffsetSpec};
-use share::coordinator::{NO_START, Read, State, Write};
+use shard::Isolation;
+use share::coordinator::{Read, Write};
 use share::partition::{
-    Acknowledgements, Effect, InFlight, Input, Refusal, Selection, Settings, SharePartition,
+    Acknowledgements, Effect, InFlight, Input, LogRead, Refusal, Selection, Settings,
+    SharePartition,
 };
-use share::{DeliveryState, ShareKey};
+use share::{DeliveryState, Notes, ShareKey, Writer};
 use state_machine::Grace;
 use storage::write::log_driver::next_job;
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, knob, mutant};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, knob, mutant};
 
 use self::fetches::{Fetches, ReadDone};
+use self::losses::LossLog;
+use self::visits::Visits;
 use super::dead_letters::{self, Failure};
-use super::log::Log;
+use super::load::{Loaded, load};
 use super::settings::GroupSettings;
 use super::{led_here, state};
 use crate::share::services::ShareServices;
 
 pub(crate) use self::fetches::Waiter;
+pub(crate) use self::visits::Visit;
 
 const IDLE_MS: i64 = 60_000;
 const MESSAGES_PER_TURN: usize = 256;
@@ -66,6 +73,7 @@ pub(crate) enum Message {
     Left(Str),
     Describe(Reply),
     Release(Selection, Reply),
+    Visit(Visit),
 }
 
 impl Message {
@@ -76,14 +84,15 @@ impl Message {
             Message::Describe(reply) | Message::Release(_, reply) => {
                 reply.send(Ok(Report::default()))
             }
-            Message::Fetch { .. } | Message::Left(_) => Ok(()),
+            Message::Fetch { .. } | Message::Left(_) | Message::Visit(_) => Ok(()),
         };
     }
 }
 
 enum Done {
-    Loaded(Result<State, ErrorCode>),
+    Loaded(Result<Loaded, ErrorCode>),
     Read(ReadDone),
+    Expiring(Option<LogRead>),
     Written(Result<(), ErrorCode>),
     DeadLetters(Result<NextOffset, Failure>),
 }
@@ -101,8 +110,16 @@ struct Task<E: Env> {
     /// The last core, while the state is read again.
     old_core: Option<SharePartition>,
     state_epoch: i32,
+    /// This leader, as it was at the load.
+    writer: Option<Writer>,
+    /// Set until the coordinator has stored a truncation of the state.
+    valid_end: Option<Offset>,
     jobs: FuturesUnordered<BoxFuture<'static, Done>>,
     fetches: Fetches,
+    /// Whether a member has ever fetched.
+    is_fetched: bool,
+    visits: Visits,
+    losses: LossLog,
     replies: BTreeMap<u64, (Reply, Vec<InFlight>)>,
     tokens: u64,
     last_use: Mono,
@@ -117,7 +134,7 @@ pub(super) fn start<E: Env>(
     inbox: mpsc::UnboundedReceiver<Message>,
 ) {
     let (spawner, stopping) = (services.env.spawner().clone(), services.stopping.clone());
-    let task = Task {
+    let mut task = Task {
         images: services.cluster.image.clone(),
         last_use: services.env.clock().mono(),
         grace: Grace::new(services.env.clock().mono()),
@@ -130,19 +147,25 @@ pub(super) fn start<E: Env>(
         core: None,
         old_core: None,
         state_epoch: 0,
+        writer: None,
+        valid_end: None,
         jobs: FuturesUnordered::new(),
         fetches: Fetches::default(),
+        is_fetched: false,
+        visits: Visits::default(),
+        losses: LossLog::default(),
         replies: BTreeMap::new(),
         tokens: 0,
         dead_letter_failure: None,
     };
     spawner.spawn("share partition", async move {
         race(stopping.wait(), Box::pin(task.run())).await;
+        task.log_losses();
     });
 }
 
 impl<E: Env> Task<E> {
-    async fn run(mut self) {
+    async fn run(&mut self) {
         let Err(refusal) = self.serve().await else {
             return;
         };
@@ -188,12 +211,23 @@ impl<E: Env> Task<E> {
             if self.deadline(now).is_some_and(|at| at <= now.mono) {
                 self.step(Input::Timer);
             }
+            self.follow_visit(now.mono);
+            if self.losses.deadline().is_some_and(|at| at <= now.mono) {
+                self.log_losses();
+            }
             let next_turn = self.start_read(now.mono);
             if self.leave_if_idle(now.mono) {
                 return Ok(());
             }
             let next_tick = self.deadline(now).map(|at| self.grace.wake_before(at));
-            let others = next_turn.into_iter().chain(next_tick);
+            let others = [
+                next_turn,
+                next_tick,
+                self.visits.end(),
+                self.losses.deadline(),
+            ]
+            .into_iter()
+            .flatten();
             wake_at = others.fold(self.last_use.after_ms(IDLE_MS), Ord::min);
         }
     }
@@ -217,17 +251,12 @@ impl<E: Env> Task<E> {
                     basket.stop_at_min_bytes();
                 }
                 self.fetches.add(waiter);
-                match self
-                    .core
-                    .as_ref()
-                    .filter(|_| is_first && !mutant!("SHR-reset"))
-                {
-                    // This also notices a group that was deleted and made again.
-                    Some(core) if core.is_at_rest() => self.load(0),
-                    Some(_) => self.step(Input::Confirm),
-                    None => {}
+                self.is_fetched = true;
+                if is_first && !mutant!("SHR-reset") {
+                    self.look_for_reset();
                 }
             }
+            (Message::Visit(visit), _) => self.begin_visit(visit, now.mono),
             (Message::Left(member), _) => {
                 self.fetches.remove(&member);
                 self.step(Input::Left(&member));
@@ -252,17 +281,18 @@ impl<E: Env> Task<E> {
         }
     }
 
+    /// This also notices a group that was deleted and made again.
+    fn look_for_reset(&mut self) {
+        match &self.core {
+            Some(core) if core.is_at_rest() => self.load(0),
+            Some(_) => self.step(Input::Confirm),
+            None => {}
+        }
+    }
+
     fn finish(&mut self, done: Done) -> Result<(), Refusal> {
         match done {
-            Done::Loaded(Ok(state)) => {
-                let (now, settings) = (self.now(), self.settings.clone());
-                let mut core =
-                    SharePartition::load(now, settings, state.start_offset, &state.batches);
-                if let Some(old) = self.old_core.take() {
-                    core.keep_inspections(&old);
-                }
-                (self.core, self.state_epoch) = (Some(core), state.state_epoch);
-            }
+            Done::Loaded(Ok(loaded)) => self.begin(loaded),
             // Share consumers do not know the first error. Their fetches wait instead.
             Done::Loaded(Err(
                 ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::OFFSET_NOT_AVAILABLE,
@@ -278,7 +308,9 @@ impl<E: Env> Task<E> {
             }
             Done::Loaded(Err(error)) => return Err(error.into()),
             Done::Read(done) => self.finish_read(done),
+            Done::Expiring(read) => self.finish_expiring(read),
             Done::Written(result @ (Ok(()) | Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))) => {
+                self.valid_end.take_if(|_| result.is_ok());
                 self.step(Input::Written(result));
             }
             // The state was reset or deleted, or another leader has read it.
@@ -305,6 +337,41 @@ impl<E: Env> Task<E> {
         Ok(())
     }
 
+    fn begin(&mut self, loaded: Loaded) {
+        let (now, settings, state) = (self.now(), self.settings.clone(), loaded.state);
+        let mut core = SharePartition::load(
+            now,
+            settings,
+            state.start_offset,
+            &state.batches,
+            &state.notes,
+        );
+        let old = self.old_core.take();
+        if let Some((start_offset, end)) = loaded.truncated {
+            let (image, at) = (self.services.cluster.image(), self.key.partition);
+            tracing::warn!(
+                event = "share_log_truncated",
+                group = &*self.key.group_id,
+                topic = image.topic_by_id(at.topic_id).map(|it| &*it.name),
+                partition = at.partition.0,
+                start_offset = start_offset.0,
+                end = end.0,
+                "the share group was further than the log now is; it gets all records from `end` on"
+            );
+        } else if let Some(old) = &old {
+            core.keep_inspections(old);
+        }
+        if let Some(log_start) = loaded.log_start {
+            core.begin_at(log_start);
+        }
+        let has_new_leader = (state.notes.writer).is_some_and(|it| it.epoch < loaded.writer.epoch);
+        if has_new_leader && old.is_none() {
+            core.restart_backoffs(now.mono);
+        }
+        (self.core, self.state_epoch) = (Some(core), state.state_epoch);
+        (self.writer, self.valid_end) = (Some(loaded.writer), loaded.truncated.map(|it| it.1));
+    }
+
     fn step(&mut self, input: Input<'_>) {
         let (now, mut effects) = (self.now(), Vec::new());
         if let Some(core) = &mut self.core {
@@ -323,19 +390,34 @@ impl<E: Env> Task<E> {
                 }));
             }
             Effect::Write(write) => {
+                let epoch = self.leader_epoch();
+                // The epoch can rise while this node goes on leading.
+                let writer = self
+                    .writer
+                    .filter(|it| it.epoch == epoch)
+                    .unwrap_or(Writer {
+                        epoch,
+                        epoch_start: Offset(i64::MAX),
+                    });
                 let write = Write {
                     key: self.key.clone(),
                     state_epoch: self.state_epoch,
-                    leader_epoch: self.leader_epoch(),
+                    leader_epoch: epoch,
                     start_offset: write.start_offset,
                     delivery_complete_count: write.delivery_complete_count,
                     batches: write.batches,
+                    notes: Notes {
+                        writer: Some(writer),
+                        ..write.notes
+                    },
+                    valid_end: self.valid_end,
                 };
                 let services = self.services.clone();
                 let job =
                     async move { Done::Written(state::ask(&services.coordinators, write).await) };
                 self.jobs.push(Box::pin(job));
             }
+            Effect::GaveUp(loss) => self.losses.add(loss),
             Effect::WriteDeadLetters(letters) => {
                 let (services, key) = (self.services.clone(), self.key.clone());
                 let job = async move {
@@ -358,12 +440,12 @@ impl<E: Env> Task<E> {
             self.jobs.clear();
         }
         self.fetches.forget_log();
-        self.fetches.is_reading = false;
+        (self.fetches.is_reading, self.visits.is_reading) = (false, false);
         let (services, key) = (self.services.clone(), self.key.clone());
         let leader_epoch = self.leader_epoch();
         self.jobs.push(Box::pin(async move {
             pause(&services.env, pause_ms).await;
-            Done::Loaded(read_state(&services, Read { key, leader_epoch }).await)
+            Done::Loaded(load(&services, Read { key, leader_epoch }).await)
         }));
     }
 
@@ -392,13 +474,16 @@ impl<E: Env> Task<E> {
     }
 
     fn leave_if_idle(&mut self, now: Mono) -> bool {
-        if now < self.last_use.after_ms(IDLE_MS) {
+        if self.is_fetched && now < self.last_use.after_ms(IDLE_MS) {
             return false;
         }
         self.last_use = now;
         let is_at_rest = self.core.as_ref().is_none_or(SharePartition::is_at_rest);
+        if !is_at_rest || self.visits.end().is_some() {
+            return false;
+        }
         let mut registry = self.services.shares.lock();
-        let is_idle = is_at_rest && self.fetches.is_empty() && self.inbox.is_empty();
+        let is_idle = self.fetches.is_empty() && self.inbox.is_empty();
         if is_idle {
             registry.remove(&self.key);
         }
@@ -411,6 +496,13 @@ impl<E: Env> Task<E> {
             let limit = self.settings.unfinished_max;
             warnings.push(format!(
                 "the limit of {limit} records in flight is reached (share.partition.max.record.locks), so later records wait"
+            ));
+        }
+        if let Some(first) = core.held().next() {
+            let (count, first): (i64, _) =
+                (core.held().map(|it| it.end - it.start).sum(), first.start);
+            warnings.push(format!(
+                "records wait because their delay cannot be read ({count}, the first at offset {first}): run them with `ottla group share release --offsets`, or give the group a dead-letter topic"
             ));
         }
         if let Some(why) = &self.dead_letter_failure
@@ -457,32 +549,4 @@ impl<E: Env> Task<E> {
         let (mono, wall) = (clock.mono(), clock.wall());
         Now { mono, wall }
     }
-}
-
-/// Reads the state, and chooses the start offset if it has none.
-async fn read_state<E: Env>(
-    services: &Arc<ShareServices<E>>,
-    read: Read,
-) -> Result<State, ErrorCode> {
-    let mut state = state::ask(&services.coordinators, read.clone()).await?;
-    if state.start_offset == NO_START {
-        let group = GroupSettings {
-            image: &services.cluster.image(),
-            group_id: &read.key.group_id,
-        };
-        let log = Log {
-            services,
-            partition: read.key.partition,
-            isolation: Isolation::Uncommitted,
-            leader_epoch: None,
-        };
-        // The end is looked up first, so that a record that arrives during a search by time is not skipped.
-        let end = log.offset_of(OffsetSpec::Latest).await?;
-        let found = match group.reset(services.env.clock().wall()) {
-            OffsetSpec::Latest => None,
-            spec => log.offset_of(spec).await?,
-        };
-        state.start_offset = found.or(end).ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)?;
-    }
-    Ok(state)
 }

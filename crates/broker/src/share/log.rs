@@ -8,8 +8,8 @@ use flow::permit::NO_CLIENT;
 use flow::wait::pause;
 use protocol::Str;
 use shard::{
-    Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetQuery, OffsetSpec, Read,
-    ReadPattern, Requester, ShardMessage, Unsynced,
+    Budget, EpochQuery, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetQuery,
+    OffsetSpec, Read, ReadPattern, Requester, ShardMessage, Unsynced,
 };
 use share::partition::AbortedTransaction;
 use tokio::sync::oneshot;
@@ -128,6 +128,31 @@ impl<E: Env> Log<'_, E> {
         let found = only(answers).await?.found;
         let found = self.services.reader.find_offset(found, NO_CLIENT).await?;
         Ok(found.map(|it| it.offset))
+    }
+
+    /// The last epoch of the log up to `epoch`, and where it ends. `None` if the log has only earlier ones.
+    pub async fn epoch_end(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
+        let query = EpochQuery {
+            index: 0,
+            partition: self.partition,
+            current_leader_epoch: self.leader_epoch,
+            leader_epoch: epoch,
+        };
+        let (reply, answers) = oneshot::channel();
+        self.send(ShardMessage::EpochEnds(vec![query], reply)).await;
+        let answer = only(answers).await?;
+        let end = answer.end_offset.position();
+        match answer.error {
+            ErrorCode::NONE => Ok((end.0 >= 0).then_some((answer.leader_epoch, end))),
+            // The shard has other metadata.
+            ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH => {
+                Err(ErrorCode::OFFSET_NOT_AVAILABLE)
+            }
+            error => Err(error),
+        }
     }
 
     pub async fn plan(

@@ -4,6 +4,9 @@
 //! |---|---|
 //! | `registry` | the sessions of this node, and the way to the task of each share partition |
 //! | `delivery` | that task: steps the share partition, and carries out its effects |
+//! | `load` | reads its state, and compares it with the log |
+//! | `patrol` | starts those tasks that have work without a member, and lets retention go on |
+//! | `listing` | asks all share coordinators for the share partitions of this node |
 //! | `basket` | collects the records of several tasks for one fetch |
 //! | `log` | reads the partition through its shard |
 //! | `settings` | finds the settings of a share partition in the metadata |
@@ -14,6 +17,9 @@
 
 pub(crate) mod basket;
 pub(crate) mod delivery;
+pub(crate) mod listing;
+mod load;
+pub(crate) mod patrol;
 pub(crate) mod registry;
 pub(crate) mod services;
 pub(crate) mod settings;

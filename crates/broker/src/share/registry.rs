@@ -42,10 +42,10 @@ pub(crate) struct Registry {
     tasks: BTreeMap<ShareKey, Task>,
 }
 
-/// The task of a share partition. It counts for the client whose fetch has started it.
+/// The task of a share partition. It counts for the client whose fetch has started it, if any.
 struct Task {
     queue: mpsc::UnboundedSender<Message>,
-    _memory: (Account, Claim),
+    _memory: (Account, Option<Claim>),
 }
 
 /// Closes the sessions of a connection when it is dropped.
@@ -97,14 +97,39 @@ impl Registry {
             ) {
                 return;
             }
-            let (queue, inbox) = mpsc::unbounded_channel();
-            queue.send(message).expect("the queue is open");
-            let mut account = ledger.account(Kind::Shares);
-            account.set(TASK_BYTES);
-            let _memory = (account, Claim::new(client, Kind::Shares, TASK_BYTES));
-            self.tasks.insert(key.clone(), Task { queue, _memory });
-            delivery::start(services.clone(), key, inbox);
+            let claim = Claim::new(client, Kind::Shares, TASK_BYTES);
+            self.start(services, key, message, Some(claim));
         }
+    }
+
+    /// The same for the node itself. Returns whether it has started a task.
+    pub(super) fn visit<E: Env>(
+        &mut self,
+        services: &Arc<ShareServices<E>>,
+        key: &ShareKey,
+        message: Message,
+    ) -> bool {
+        let Some(message) = self.send(key, message).filter(|_| !self.is_stopping) else {
+            return false;
+        };
+        self.start(services, key.clone(), message, None);
+        true
+    }
+
+    fn start<E: Env>(
+        &mut self,
+        services: &Arc<ShareServices<E>>,
+        key: ShareKey,
+        message: Message,
+        claim: Option<Claim>,
+    ) {
+        let (queue, inbox) = mpsc::unbounded_channel();
+        queue.send(message).expect("the queue is open");
+        let mut account = services.shards.ledger.account(Kind::Shares);
+        account.set(TASK_BYTES);
+        let _memory = (account, claim);
+        self.tasks.insert(key.clone(), Task { queue, _memory });
+        delivery::start(services.clone(), key, inbox);
     }
 
     pub(super) fn remove(&mut self, key: &ShareKey) {

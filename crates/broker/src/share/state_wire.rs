@@ -7,7 +7,7 @@ use metadata::Image;
 use metadata::names::SHARE_STATE_TOPIC;
 use protocol::{ApiKey, Request, Str};
 use share::coordinator::{Delete, Initialize, Read, State, Summarize, Summary, Write};
-use share::{ShareKey, state_batches};
+use share::{Notes, ShareKey, state_batches};
 use types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
 use super::state::{StateLanes, StateRequest};
@@ -37,12 +37,20 @@ fn lane_of_summary(api: ApiKey, key: &ShareKey, image: &Image) -> Option<i32> {
     Some(coordinator.ok()?.partition.0)
 }
 
+/// Who does not ask for them gets Kafka's response.
+fn notes_if(are_wanted: bool, notes: &Notes) -> Vec<i64> {
+    match are_wanted {
+        true => notes.encode(),
+        false => Vec::new(),
+    }
+}
+
 macro_rules! message {
     (
         $asked:ident -> $value:ty, lanes $lanes:ident;
         $message:ident, $request:ident::$topic:ident, $response:ident::$result:ident;
         request |$it:ident| { $($field:ident: $from_it:expr),* } => |$key:ident, $data:pat_param| $to_it:expr;
-        answer |$answer:pat_param| { $($out:ident: $from_answer:expr),* } => |$got:pat_param| $to_answer:expr;
+        answer |$answer:pat_param, $question:pat_param| { $($out:ident: $from_answer:expr),* } => |$got:pat_param| $to_answer:expr;
     ) => {
         impl StateRequest for $asked {
             type Value = $value;
@@ -61,6 +69,7 @@ macro_rules! message {
             type Item = $asked;
             type Result = Result<$value, ErrorCode>;
 
+            #[allow(clippy::needless_update, reason = "most messages have no further fields")]
             fn of(items: Vec<$asked>) -> Self {
                 let topic = |$it: &$asked| protocol::$request::$topic {
                     topic_id: $it.key.partition.topic_id,
@@ -72,6 +81,7 @@ macro_rules! message {
                 protocol::$message {
                     group_id: items.first().and_then(Self::group_id).cloned().unwrap_or_default(),
                     topics: items.iter().map(topic).collect(),
+                    ..Default::default()
                 }
             }
 
@@ -117,13 +127,13 @@ macro_rules! message {
                 let mut answers = answers.into_iter();
                 let results = self.topics.iter().map(|topic| {
                     let partitions = topic.partitions.iter().zip(&mut answers);
-                    let partitions = partitions.map(|(data, answer)| match answer {
-                        Ok($answer) => PartitionResult {
+                    let partitions = partitions.map(|(data, answer)| match (answer, data) {
+                        (Ok($answer), $question) => PartitionResult {
                             partition: data.partition,
                             $($out: $from_answer,)*
                             ..Default::default()
                         },
-                        Err(error) => PartitionResult {
+                        (Err(error), _) => PartitionResult {
                             partition: data.partition,
                             error_code: error.0,
                             error_message: Some(Str::from_static(error.message())),
@@ -135,7 +145,7 @@ macro_rules! message {
                         partitions: partitions.collect(),
                     }
                 });
-                Self::Response { results: results.collect() }
+                Self::Response { results: results.collect(), ..Default::default() }
             }
         }
     };
@@ -148,7 +158,7 @@ message! {
     initialize_share_group_state_response::InitializeStateResult;
     request |it| { state_epoch: it.state_epoch, start_offset: it.start_offset.0 }
         => |key, it| Initialize { key, state_epoch: it.state_epoch, start_offset: Offset(it.start_offset) };
-    answer |()| {} => |_| ();
+    answer |(), _| {} => |_| ();
 }
 
 message! {
@@ -156,16 +166,18 @@ message! {
     ReadShareGroupStateRequest,
     read_share_group_state_request::ReadStateData,
     read_share_group_state_response::ReadStateResult;
-    request |it| { leader_epoch: it.leader_epoch.0 }
+    request |it| { leader_epoch: it.leader_epoch.0, ottla_wants_notes: true }
         => |key, it| Read { key, leader_epoch: LeaderEpoch(it.leader_epoch) };
-    answer |it| {
+    answer |it, asked| {
         state_epoch: it.state_epoch,
         start_offset: it.start_offset.0,
-        state_batches: state_batches!(it.batches => read_share_group_state_response)
+        state_batches: state_batches!(it.batches => read_share_group_state_response),
+        ottla_notes: notes_if(asked.ottla_wants_notes, &it.notes)
     } => |it| State {
         state_epoch: it.state_epoch,
         start_offset: Offset(it.start_offset),
         batches: state_batches!(from it.state_batches).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?,
+        notes: Notes::decode(&it.ottla_notes),
     };
 }
 
@@ -179,7 +191,9 @@ message! {
         leader_epoch: it.leader_epoch.0,
         start_offset: it.start_offset.0,
         delivery_complete_count: it.delivery_complete_count,
-        state_batches: state_batches!(it.batches => write_share_group_state_request)
+        state_batches: state_batches!(it.batches => write_share_group_state_request),
+        ottla_notes: it.notes.encode(),
+        ottla_valid_end: it.valid_end.map_or(-1, |it| it.0)
     } => |key, it| Write {
         key,
         state_epoch: it.state_epoch,
@@ -187,8 +201,10 @@ message! {
         start_offset: Offset(it.start_offset),
         delivery_complete_count: it.delivery_complete_count,
         batches: state_batches!(from it.state_batches).ok_or(ErrorCode::INVALID_REQUEST)?,
+        notes: Notes::decode(&it.ottla_notes),
+        valid_end: (it.ottla_valid_end >= 0).then_some(Offset(it.ottla_valid_end)),
     };
-    answer |()| {} => |_| ();
+    answer |(), _| {} => |_| ();
 }
 
 message! {
@@ -198,7 +214,7 @@ message! {
     delete_share_group_state_response::DeleteStateResult;
     request |it| { ottla_state_epoch: it.state_epoch }
         => |key, it| Delete { key, state_epoch: it.ottla_state_epoch };
-    answer |()| {} => |_| ();
+    answer |(), _| {} => |_| ();
 }
 
 message! {
@@ -206,13 +222,15 @@ message! {
     ReadShareGroupStateSummaryRequest,
     read_share_group_state_summary_request::ReadStateSummaryData,
     read_share_group_state_summary_response::ReadStateSummaryResult;
-    request |it| { leader_epoch: LeaderEpoch::NONE.0 } => |key, _| Summarize { key };
-    answer |it| {
+    request |it| { leader_epoch: LeaderEpoch::NONE.0, ottla_wants_notes: true } => |key, _| Summarize { key };
+    answer |it, asked| {
         state_epoch: it.state_epoch,
         leader_epoch: it.leader_epoch.0,
         start_offset: it.start_offset.0,
-        delivery_complete_count: it.delivery_complete_count
+        delivery_complete_count: it.delivery_complete_count,
+        ottla_notes: notes_if(asked.ottla_wants_notes, &it.notes)
     } => |it| Summary {
+        notes: Notes::decode(&it.ottla_notes),
         state_epoch: it.state_epoch,
         leader_epoch: LeaderEpoch(it.leader_epoch),
         start_offset: Offset(it.start_offset),

@@ -10,6 +10,7 @@ use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, Request, Str};
 use types::{BrokerId, Uuid};
+use world::objects::{Bucket, BucketProfile};
 use world::{Damage, NodeId, Profile, World};
 
 use crate::machine::{Descriptors, machine};
@@ -45,18 +46,33 @@ impl Cluster {
         Cluster::of(Profile::calm(), limits, settings, dirs)
     }
 
+    pub fn with_bucket(settings: &[(&str, &str)]) -> Cluster {
+        Cluster::found(Profile::calm(), true, &limits(), settings, &[])
+    }
+
     pub fn of(
+        profile: Profile,
+        limits: &Limits,
+        settings: &[(&str, &str)],
+        dirs: &[&str],
+    ) -> Cluster {
+        Cluster::found(profile, false, limits, settings, dirs)
+    }
+
+    fn found(
         mut profile: Profile,
+        has_bucket: bool,
         limits: &Limits,
         settings: &[(&str, &str)],
         dirs: &[&str],
     ) -> Cluster {
         profile.disk.damage = Damage::Reported;
         let mut world = World::new(1, profile);
+        let bucket = has_bucket.then(|| Bucket::new(&world, 0, BucketProfile::calm()));
         let descriptors = [(); 4].map(|()| Descriptors::unlimited());
         let starts_no_broker = Arc::new(AtomicBool::new(false));
         let start = |id| {
-            let is_idle = starts_no_broker.clone();
+            let (is_idle, bucket) = (starts_no_broker.clone(), bucket.clone());
             let descriptors = descriptors[id as usize].clone();
             let mut config = config(limits.clone(), settings);
             config.node_id = BrokerId(id);
@@ -78,7 +94,9 @@ impl Cluster {
                 ..ClusterConfig::default()
             };
             world.start_node(&host(id), move |env| {
-                let starting = Node::start(machine(env, descriptors.clone()), config.clone());
+                let mut config = config.clone();
+                config.cluster.objects = bucket.as_ref().map(|it| it.store(&env).into());
+                let starting = Node::start(machine(env, descriptors.clone()), config);
                 let is_idle = is_idle.load(Ordering::Relaxed);
                 async move {
                     let _node = match is_idle {

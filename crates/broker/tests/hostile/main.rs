@@ -61,6 +61,7 @@ mod opening;
 mod overload;
 mod patience;
 mod pauses;
+mod queue_losses;
 mod queues;
 mod quorum;
 mod quotas;

@@ -5,7 +5,6 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use env::{Env, Spawner};
 use metadata::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol::alter_share_group_offsets_request::{
@@ -16,17 +15,17 @@ use protocol::{
     AlterShareGroupOffsetsRequest, ElectLeadersRequest, ProduceRequest, ShareFetchRequest,
     ShareGroupHeartbeatRequest, Str,
 };
-use records::{BatchBuilder, Codec, Header};
 use tracing::{Event, Metadata, Subscriber, span};
-use types::{ErrorCode, TimestampMs, Uuid};
+use types::{ErrorCode, Uuid};
 
 use crate::answers::{fetch, produce};
 use crate::cluster::{Cluster, host};
 use crate::site::{PORT, Wire, make};
 
-const GROUP: Str = Str::from_static("workers");
-const ACCEPT: i8 = 1;
-const REJECT: i8 = 3;
+pub const GROUP: Str = Str::from_static("workers");
+pub const ACCEPT: i8 = 1;
+pub const RELEASE: i8 = 2;
+pub const REJECT: i8 = 3;
 const LOCK_MS: u64 = 15_000;
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -165,29 +164,6 @@ pub fn a_dead_letter_from_before_a_reset_does_not_count_after_it() {
 }
 
 #[test]
-fn the_first_malformed_time_of_a_partition_is_logged() {
-    let lines = Lines::default();
-    let _logging = tracing::subscriber::set_default(lines.clone());
-    let mut cluster = cluster();
-    cluster.set_for_group("ottla.share.not.before.header", "at");
-    let tasks = cluster.queue("tasks", &[2], 0);
-    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
-    for (offset, at) in (0..).zip(["5", "tomorrow", "1.5"]) {
-        let mut batch = BatchBuilder::new(Codec::None);
-        let headers = [Header::new("at", Some(Bytes::from(at)))];
-        batch.append(TimestampMs(1_000), None, None, &headers);
-        let mut request = produce(&tasks, 0);
-        request.topic_data[0].partition_data[0].records = Some(batch.build().into());
-        cluster.ask(2, request, 12);
-        assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [offset]);
-    }
-    let mut lines = lines.0.lock().unwrap().clone();
-    lines.retain(|it| it.contains("not_before_malformed"));
-    let fields = r#"group="workers" topic="tasks" partition=0 offset=1 header="at""#;
-    assert!(lines.len() == 1 && lines[0].contains(fields), "{lines:?}");
-}
-
-#[test]
 fn the_deletion_of_a_delayed_record_is_logged_once() {
     let lines = Lines::default();
     let _logging = tracing::subscriber::set_default(lines.clone());
@@ -203,7 +179,7 @@ fn the_deletion_of_a_delayed_record_is_logged_once() {
     }
     let mut lines = lines.0.lock().unwrap().clone();
     lines.retain(|it| it.contains("share_records_deleted"));
-    let fields = r#"topic="tasks" partition=0 first=0 log_start=1"#;
+    let fields = r#"topic="tasks" partition=0 records=1 first=0 last=0"#;
     assert!(lines.len() == 1 && lines[0].contains(fields), "{lines:?}");
 }
 
@@ -267,7 +243,10 @@ fn cluster() -> Cluster {
 }
 
 fn cluster_with(setting: (&str, &str)) -> Cluster {
-    let mut cluster = Cluster::new(&[setting]);
+    with_coordinators(Cluster::new(&[setting]))
+}
+
+pub fn with_coordinators(mut cluster: Cluster) -> Cluster {
     cluster.create(OFFSETS_TOPIC, &[1]);
     cluster.create(SHARE_STATE_TOPIC, &[1]);
     cluster.set_for_group("share.auto.offset.reset", "earliest");
@@ -280,12 +259,12 @@ fn about(ms: u64) -> Range<u64> {
 }
 
 impl Cluster {
-    fn set_for_group(&mut self, key: &str, value: &str) {
+    pub fn set_for_group(&mut self, key: &str, value: &str) {
         self.configure((32, GROUP), key, value);
     }
 
     /// Creates a topic with so many records.
-    fn queue(&mut self, name: &str, replicas: &[i32], records: usize) -> Str {
+    pub fn queue(&mut self, name: &str, replicas: &[i32], records: usize) -> Str {
         let topic = self.create(name, replicas);
         // A log keeps records in memory only if it has had a reader.
         self.ask(replicas[0], fetch(&topic, 1), 12);
@@ -309,7 +288,7 @@ impl Cluster {
         assert_eq!(self.leader_and_isr(topic).0, replicas[0]);
     }
 
-    fn seek(&mut self, topic: &Str, start_offset: i64) {
+    pub fn seek(&mut self, topic: &Str, start_offset: i64) {
         let request = AlterShareGroupOffsetsRequest {
             group_id: GROUP,
             topics: vec![AlterShareGroupOffsetsRequestTopic {
@@ -326,7 +305,7 @@ impl Cluster {
 }
 
 /// A member with a share session on one broker.
-struct Worker {
+pub struct Worker {
     group_id: Str,
     id: Str,
     topic_ids: Vec<Uuid>,
@@ -338,15 +317,15 @@ struct Worker {
 }
 
 #[derive(Debug)]
-struct Fetched {
-    offsets: Vec<i64>,
+pub struct Fetched {
+    pub offsets: Vec<i64>,
     /// Of the acknowledgement.
     refusal: Option<ErrorCode>,
     ms: u64,
 }
 
 impl Worker {
-    fn join(cluster: &mut Cluster, broker: i32, topics: &[&Str]) -> Worker {
+    pub fn join(cluster: &mut Cluster, broker: i32, topics: &[&Str]) -> Worker {
         Worker::join_group(cluster, GROUP, broker, topics)
     }
 
@@ -375,7 +354,7 @@ impl Worker {
         }
     }
 
-    fn leave(self, cluster: &mut Cluster) {
+    pub fn leave(self, cluster: &mut Cluster) {
         let request = ShareGroupHeartbeatRequest {
             group_id: self.group_id,
             member_id: self.id,
@@ -386,7 +365,7 @@ impl Worker {
     }
 
     /// `said` is an offset of the only topic, and its acknowledgement.
-    fn fetch(
+    pub fn fetch(
         &mut self,
         cluster: &mut Cluster,
         max_records: i32,

@@ -3,6 +3,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `retention` | closes and deletes segments, and moves the start of the log |
+//! | `holds` | lets retention wait for the dead letters of share groups |
 //! | `expiry` | forgets idle producers |
 //! | `syncs` | delayed syncs |
 //! | `checkpoints` | writes checkpoints for recovery |
@@ -10,6 +11,7 @@
 //! | `cleaner` | limits the compaction of the whole node |
 
 pub(crate) mod expiry;
+pub(crate) mod holds;
 pub(crate) mod retention;
 pub(crate) mod syncs;
 

@@ -2,7 +2,7 @@
 
 use env::Env;
 use storage::Pressure;
-use types::{NextOffset, Offset, knob};
+use types::{NextOffset, Offset, Wall, knob};
 
 use crate::state::PartitionState;
 
@@ -53,10 +53,51 @@ pub(crate) fn save_or_release<E: Env>(state: &mut PartitionState<E>) -> bool {
 /// Deletes old segments before `upto`, and closes a segment that is too old. Returns whether it does either.
 pub(crate) fn apply<E: Env>(state: &mut PartitionState<E>, upto: NextOffset) -> bool {
     let now = state.node.now().wall;
+    let lead_ms = (state.node).clock_lead_ms(state.driver.log.config().retention_ms);
+    let upto = held_end(state, upto, now, lead_ms).unwrap_or(upto);
     let log = &mut state.driver.log;
-    let lead_ms = state.node.clock_lead_ms(log.config().retention_ms);
     let retained = log.apply_retention(state.replica.log_state(), upto, now, lead_ms);
     retained.segments_removed > 0 || retained.has_rolled
+}
+
+/// Whether this replica must ask [`super::holds::Holds`] before its retention takes records from readers.
+pub(crate) fn waits_for_dead_letters<E: Env>(state: &PartitionState<E>) -> bool {
+    let (log, config) = (&state.driver.log, &state.node.config);
+    state.replica.is_leader()
+        && log.pressure() == Pressure::None
+        && !log.borrows_reserve()
+        && !metadata::names::is_internal(&state.topic)
+        && config.holds.are_needed(&config.replication.image())
+}
+
+/// Where retention must stop, if some of its records may still need dead letters.
+fn held_end<E: Env>(
+    state: &PartitionState<E>,
+    upto: NextOffset,
+    now: Wall,
+    lead_ms: i64,
+) -> Option<NextOffset> {
+    let uploads = state.config.tiering.is_some_and(|it| it.uploads);
+    // Then the disk gives up only what the bucket has.
+    if uploads || state.head().is_some_and(|it| it.has_records()) {
+        return None;
+    }
+    let (log, holds) = (&state.driver.log, &state.node.config.holds);
+    if !waits_for_dead_letters(state) {
+        return None;
+    }
+    let ms = match log.config().retention_ms {
+        ..0 => -1,
+        ms => ms.saturating_add(lead_ms),
+    };
+    let wanted = log.start_after_retention((ms, log.config().retention_bytes), upto, now);
+    if wanted <= log.requested_start() {
+        holds.end(state.id);
+        return None;
+    }
+    let led = (state.id, state.replica.leader_epoch());
+    let cleared = holds.limit(led, wanted, state.node.now().mono);
+    (cleared < wanted).then(|| cleared.end_before())
 }
 
 /// The size from which a pass over the log of a coordinator is worth it. A new coordinator reads its whole

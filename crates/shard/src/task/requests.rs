@@ -34,6 +34,13 @@ impl<E: Env> Shard<E> {
                 }
             }
             ShardMessage::MakeRoom => self.make_room(),
+            ShardMessage::Retain(id) => {
+                if let Ok((partition, work)) = self.open_slot(&id)
+                    && partition.delete_old_records(work)
+                {
+                    work.dirty.push(id);
+                }
+            }
             ShardMessage::Verified(asked, answer) => {
                 if let Ok((hosted, work)) = self.hosted(&asked.partition) {
                     hosted.verified(work, *asked, answer);

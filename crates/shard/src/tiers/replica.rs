@@ -18,6 +18,7 @@ use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant, 
 use super::heads::Deletion;
 use super::{LOGGER, Order};
 use crate::diskless::replica::Pointed;
+use crate::maintain::retention::waits_for_dead_letters;
 use crate::message::{DeleteRecords, FetchPartition};
 use crate::state::PartitionState;
 
@@ -131,8 +132,13 @@ pub(crate) fn expire_backlog<E: Env>(state: &PartitionState<E>) {
             .unwrap_or(-1),
         state.config.retention_bytes.map_or(-1, u64::cast_signed),
     );
-    let before = log.start_after_retention(limits, state.replica.high_watermark(), now);
-    if before > head.settled_end().max(log.requested_start()) {
+    let mut before = log.start_after_retention(limits, state.replica.high_watermark(), now);
+    let first = head.settled_end().max(log.requested_start());
+    if before > first && waits_for_dead_letters(state) {
+        let led = (state.id, state.replica.leader_epoch());
+        before = (state.node.config.holds).limit(led, before, state.node.now().mono);
+    }
+    if before > first {
         sometimes!(Uncommon: "retention deletes records that wait for their upload");
         tiers.order(Order::Delete(Deletion {
             partition: state.id,

@@ -178,11 +178,34 @@ impl<'a, E: Env> Uploader<'a, E> {
         let job = async {
             let change = self.cache.retain(partition, &backlog.head, &retention);
             match self.patiently(change).await? {
-                Some(change) => self.commit(backlog, change).await,
+                Some(change) => self.commit_unless_held(backlog, change).await,
                 None => Ok(()),
             }
         };
         self.while_current(backlog, Box::pin(job)).await
+    }
+
+    /// Deletes only the records that need no more dead letters. If others are left, retention tries again soon.
+    async fn commit_unless_held(
+        &self,
+        backlog: &Backlog,
+        change: HeadChange,
+    ) -> Result<(), Failure> {
+        let holds = &self.shards.holds;
+        if let HeadChange::Trim { start, .. } = change
+            && start > backlog.head.start
+            && holds.are_needed(&self.shards.replication.image())
+        {
+            let cleared = holds.limit(backlog.led(), start, self.env.clock().mono());
+            if cleared < start {
+                if cleared > backlog.head.start {
+                    self.commit(backlog, HeadChange::delete_before(cleared))
+                        .await?;
+                }
+                return Err(Failure::Passing);
+            }
+        }
+        self.commit(backlog, change).await
     }
 
     async fn while_current(

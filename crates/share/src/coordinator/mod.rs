@@ -10,7 +10,8 @@
 //!
 //! Invariants:
 //! * After a leader has read the state, no earlier leader can write it.
-//! * Only [`Initialize`] with a higher state epoch lowers the start offset or revives a record.
+//! * Only [`Initialize`] with a higher state epoch lowers the start offset or revives a record. So does the
+//!   first [`Write`] of a leader whose log is truncated, but only for offsets that have lost their records.
 
 mod footprint;
 mod record;
@@ -24,10 +25,13 @@ use state_machine::{Decision, StateMachine, Ticket, With};
 use types::{LeaderEpoch, Mono, NextOffset, Now, Offset, TimestampMs, knob};
 
 use self::footprint::batches_of;
+use crate::Notes;
 use crate::state::{ShareKey, StateBatch, merge};
 
 pub use record::Record;
-pub use requests::{Delete, Initialize, Read, Request, Response, State, Summarize, Summary, Write};
+pub use requests::{
+    Delete, Initialize, List, Listed, Read, Request, Response, State, Summarize, Summary, Write,
+};
 
 /// The start offset of a share partition whose leader has not chosen one yet.
 pub const NO_START: Offset = Offset(-1);
@@ -55,6 +59,7 @@ pub struct Progress {
     /// How many offsets from the start offset on are finished, or -1 (KIP-1226).
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
+    pub notes: Notes,
 }
 
 impl Progress {
@@ -67,6 +72,7 @@ impl Progress {
             start_offset,
             delivery_complete_count: newest.delivery_complete_count,
             batches: merge(&self.batches, &update.batches, start_offset),
+            notes: self.notes.with(&update.notes),
         }
     }
 }

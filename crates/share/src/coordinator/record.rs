@@ -10,7 +10,7 @@ use types::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicPartition};
 
 use super::{Progress, Snapshot};
 use crate::state::ShareKey;
-use crate::state_batches;
+use crate::{Notes, state_batches};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
@@ -48,6 +48,7 @@ macro_rules! convert {
             delivery_complete_count: $value.delivery_complete_count,
             batches: state_batches!(from $value.state_batches)
                 .ok_or_else(|| invalid("a state batch is invalid"))?,
+            notes: Notes::decode(&$value.ottla_notes),
         }
     };
 }
@@ -66,6 +67,7 @@ impl LogRecord for Record {
                     create_timestamp: it.created.0,
                     write_timestamp: it.written.0,
                     state_batches: state_batches!(it.progress.batches => share_snapshot_value),
+                    ottla_notes: it.progress.notes.encode(),
                 });
                 let value = value.map(|it| encode_value(&it, 0));
                 (convert!(key key => ShareSnapshotKey), value)
@@ -81,6 +83,7 @@ impl LogRecord for Record {
                     start_offset: update.start_offset.0,
                     delivery_complete_count: update.delivery_complete_count,
                     state_batches: state_batches!(update.batches => share_update_value),
+                    ottla_notes: update.notes.encode(),
                 };
                 let value = encode_value(&value, 0);
                 (convert!(key key => ShareUpdateKey), Some(value))

@@ -1,11 +1,12 @@
-//! The requests to a share coordinator. Each concerns one share partition.
+//! The requests to a share coordinator. All but [`List`] concern one share partition.
 
 use metadata::names::SHARE_GROUP_ID_BYTES_MAX;
 use state_machine::{Ask, ReplyTo, With};
-use types::{ErrorCode, LeaderEpoch, Now, Offset, mutant, sometimes};
+use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset, Now, Offset, mutant, sometimes};
 
 use super::{NO_START, Out, Progress, Record, ShareCoordinator, Snapshot};
-use crate::state::{ShareKey, StateBatch, merge};
+use crate::Notes;
+use crate::state::{ShareKey, StateBatch, merge, truncate};
 
 /// A snapshot with so many batches still fits a record batch of 1 MB.
 const BATCHES_MAX: usize = 40_000;
@@ -19,6 +20,7 @@ state_machine::requests! {
     Write(Write),
     Delete(Delete),
     Summarize(Summarize),
+    List(List),
     => Prune(Offset),
 }
 
@@ -41,6 +43,7 @@ answers! {
     Write => (),
     Delete => (),
     Summarize => Summary,
+    List => Vec<Listed>,
 }
 
 /// Starts a share partition anew. A repeated request changes nothing.
@@ -77,6 +80,12 @@ impl Initialize {
                 start_offset: self.start_offset,
                 delivery_complete_count: if self.start_offset == NO_START { -1 } else { 0 },
                 batches: Vec::new(),
+                notes: Notes {
+                    losses: stored
+                        .map(|it| it.progress.notes.losses)
+                        .unwrap_or_default(),
+                    ..Notes::default()
+                },
             },
         };
         // The key is kept for long, and must not keep the frame of its request.
@@ -101,6 +110,20 @@ pub struct State {
     pub state_epoch: i32,
     pub start_offset: Offset,
     pub batches: Vec<StateBatch>,
+    pub notes: Notes,
+}
+
+impl State {
+    /// Forgets the offsets from `end` on, which the log has lost. Returns whether that changes anything.
+    /// Then the coordinator must learn it, too: see [`Write::valid_end`].
+    pub fn truncate(&mut self, end: Offset) -> bool {
+        truncate(
+            end,
+            &mut self.start_offset,
+            &mut self.batches,
+            &mut self.notes,
+        )
+    }
 }
 
 impl Read {
@@ -122,6 +145,7 @@ impl Read {
             state_epoch: stored.state_epoch,
             start_offset: progress.start_offset,
             batches: progress.batches.clone(),
+            notes: progress.notes,
         })
     }
 }
@@ -135,6 +159,9 @@ pub struct Write {
     pub start_offset: Offset,
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
+    pub notes: Notes,
+    /// What earlier leaders have stored holds only before this offset, because the log was truncated.
+    pub valid_end: Option<Offset>,
 }
 
 impl Write {
@@ -152,6 +179,7 @@ impl Write {
             start_offset: self.start_offset,
             delivery_complete_count: self.delivery_complete_count,
             batches: merge(&[], &self.batches, self.start_offset),
+            notes: self.notes,
         };
         // A new batch can split an old one.
         let at_most = stored.progress.batches.len() + 2 * update.batches.len();
@@ -159,7 +187,23 @@ impl Write {
         if at_most > BATCHES_MAX && count() > BATCHES_MAX {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        out.record(core.record_of(&self.key, update, now));
+        // A late copy of the first write must not undo the later ones.
+        let writer = stored.progress.notes.writer;
+        let is_first = writer.is_none_or(|it| it.epoch < self.leader_epoch);
+        out.record(match self.valid_end.filter(|_| is_first) {
+            Some(end) => {
+                let mut kept = stored.progress.clone();
+                let end = end.max(Offset(0));
+                truncate(
+                    end,
+                    &mut kept.start_offset,
+                    &mut kept.batches,
+                    &mut kept.notes,
+                );
+                core.snapshot_of(&self.key, kept.with(&update), now)
+            }
+            None => core.record_of(&self.key, update, now),
+        });
         if mutant!("SHR-02") {
             let mut snapshot = stored.clone();
             snapshot.state_epoch += 1;
@@ -202,6 +246,7 @@ pub struct Summary {
     pub leader_epoch: LeaderEpoch,
     pub start_offset: Offset,
     pub delivery_complete_count: i32,
+    pub notes: Notes,
 }
 
 impl Summarize {
@@ -213,6 +258,7 @@ impl Summarize {
                 leader_epoch: it.progress.leader_epoch,
                 start_offset: it.progress.start_offset,
                 delivery_complete_count: it.progress.delivery_complete_count,
+                notes: it.progress.notes,
             },
             None => Summary {
                 start_offset: NO_START,
@@ -220,6 +266,45 @@ impl Summarize {
                 ..Summary::default()
             },
         })
+    }
+}
+
+/// A broker asks which groups have begun to read the partitions that it leads.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct List {
+    pub leader: BrokerId,
+    /// The end of its metadata. With older ones, the coordinator could leave a partition out.
+    pub metadata_end: NextOffset,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Listed {
+    pub key: ShareKey,
+    pub state_epoch: i32,
+    pub start_offset: Offset,
+    /// The epoch of [`Notes::writer`], or [`LeaderEpoch::NONE`].
+    pub written_epoch: LeaderEpoch,
+}
+
+impl List {
+    fn apply(self, core: &ShareCoordinator, _: Now, _: &mut Out) -> Result<Vec<Listed>, ErrorCode> {
+        if core.image.position().0 < self.metadata_end {
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
+        let listed = core.partitions().filter_map(|(key, stored)| {
+            let (topic, progress) = (
+                core.image.topic_by_id(key.partition.topic_id)?,
+                &stored.progress,
+            );
+            let is_led = topic.partition(key.partition.partition.0)?.leader == self.leader;
+            (is_led && progress.start_offset != NO_START).then(|| Listed {
+                key: key.clone(),
+                state_epoch: stored.state_epoch,
+                start_offset: progress.start_offset,
+                written_epoch: (progress.notes.writer).map_or(LeaderEpoch::NONE, |it| it.epoch),
+            })
+        });
+        Ok(listed.collect())
     }
 }
 
@@ -255,12 +340,17 @@ impl ShareCoordinator {
             };
         }
         sometimes!(Uncommon: "the share coordinator writes a snapshot");
+        self.snapshot_of(key, stored.progress.with(&update), now)
+    }
+
+    fn snapshot_of(&self, key: &ShareKey, progress: Progress, now: Now) -> Record {
+        let (key, (stored, _)) = (self.partitions.get_key_value(key)).expect("it is stored");
         let snapshot = Snapshot {
             snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
             state_epoch: stored.state_epoch,
             created: now.wall.into(),
             written: now.wall.into(),
-            progress: stored.progress.with(&update),
+            progress,
         };
         Record::Snapshot(key.clone(), Some(snapshot))
     }

@@ -5,9 +5,9 @@ use std::ops::Range;
 use protocol::Str;
 use types::{ErrorCode, Mono, mutant, sometimes};
 
+use super::SharePartition;
 use super::window::{Run, State};
-use super::{Cause, SharePartition};
-use crate::DeliveryState;
+use crate::{Cause, DeliveryState};
 
 /// What a member says about a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -135,7 +135,7 @@ impl SharePartition {
             self.window.update(offsets, |run| {
                 has_changed |= verdict != Verdict::Renew;
                 match verdict {
-                    Verdict::Gap => run.finish(DeliveryState::Archived),
+                    Verdict::Gap => run.archive(Some(Cause::Compacted)),
                     Verdict::Accept => run.finish(DeliveryState::Acknowledged),
                     Verdict::Release => {
                         run.give_back(settings, settings.backoff_end(now, run.count));

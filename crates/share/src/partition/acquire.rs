@@ -7,8 +7,8 @@ use protocol::Str;
 use types::{Now, Offset, mutant, sometimes};
 
 use super::window::{Lock, Run, State, Stored, Wait};
-use super::{Content, LogBatch, LogRead, RecordFacts, SharePartition};
-use crate::DeliveryState;
+use super::{Content, LogBatch, LogRead, NEVER, RecordFacts, SharePartition};
+use crate::Cause;
 
 /// A batch is admitted whole unless it exceeds the window by more. Each unfinished record can split the
 /// stored state, and the coordinator limits its size.
@@ -110,7 +110,7 @@ impl SharePartition {
                 break;
             }
             // Compaction has removed what lies between two batches.
-            self.skip(at..batch.offsets.start);
+            self.skip_gap(at..batch.offsets.start);
             self.admit(now, batch, at.max(batch.offsets.start)..batch.offsets.end);
             let offsets = at..batch.offsets.end;
             let chosen = self.choose(batch, offsets, &mut keys, &mut limit, &acquired);
@@ -204,11 +204,11 @@ impl SharePartition {
     /// Adds `offsets` of `batch` to the window as far as there is room, and applies the rules to them.
     fn admit(&mut self, now: Now, batch: &LogBatch, offsets: Range<i64>) {
         match &batch.content {
-            Content::Nothing => self.skip(offsets),
+            Content::Nothing => self.skip(offsets, None),
+            Content::Removed => self.skip_gap(offsets),
             Content::Unread => {
                 if self.has_room() {
-                    let room = self.settings.unfinished_max - self.window.unfinished();
-                    let end_max = self.window.end() + room + BEYOND_WINDOW_MAX;
+                    let end_max = self.window.end() + self.room() + BEYOND_WINDOW_MAX;
                     self.window.extend(offsets.end.min(end_max));
                 }
                 if self.settings.rules.need_records() {
@@ -225,7 +225,7 @@ impl SharePartition {
         let first = unknown.map_or(self.window.end(), |run| run.first);
         let mut at = first.max(offsets.start);
         for record in &records[records.partition_point(|it| it.offset < at)..] {
-            self.skip(at..record.offset);
+            self.skip_gap(at..record.offset);
             if record.offset >= self.window.end() && !self.has_room() {
                 sometimes!(Rare: "the window fills while records are inspected");
                 return;
@@ -239,7 +239,9 @@ impl SharePartition {
             }
             self.window.update(record.offset..at, |run| {
                 (run.key, run.is_inspected) = (record.key, true);
-                if record.not_before > now.wall && run.count == 0 && !mutant!("SHR-delay") {
+                if record.not_before == NEVER && run.count == 0 && self.settings.has_dead_letters {
+                    run.give_up(&self.settings, Cause::UnreadableDelay);
+                } else if record.not_before > now.wall && run.count == 0 && !mutant!("SHR-delay") {
                     sometimes!(Uncommon: "a shared record is delayed");
                     let mut wait = Wait::Date(record.not_before);
                     if mutant!("SHR-clock") {
@@ -249,28 +251,17 @@ impl SharePartition {
                 }
             });
         }
-        self.skip(at..offsets.end);
-    }
-
-    /// Archives offsets that have nothing to deliver. A member that holds one of them keeps it.
-    fn skip(&mut self, offsets: Range<i64>) {
-        if offsets.is_empty() {
-            return;
-        }
-        self.window.extend(offsets.end);
-        self.window.update(offsets, |run| {
-            if let State::Available(_) = run.state {
-                sometimes!(Uncommon: "a share partition skips a gap or a marker");
-                run.finish(DeliveryState::Archived);
-                self.has_changes = true;
-            }
-        });
+        self.skip_gap(at..offsets.end);
     }
 
     /// Whether further records can be begun.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.window.unfinished() < self.settings.unfinished_max
+        self.room() > 0
+    }
+
+    fn room(&self) -> i64 {
+        self.settings.unfinished_max - (self.window.unfinished() - self.extra_room)
     }
 
     fn lacks_inspection(&self, run: &Run) -> bool {

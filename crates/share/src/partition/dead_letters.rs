@@ -11,13 +11,7 @@ use types::{NextOffset, Offset, PartitionIndex, sometimes};
 
 use super::window::{State, Stored};
 use super::{Effect, SharePartition};
-use crate::DeliveryState;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Cause {
-    Rejected,
-    DeliveryLimit,
-}
+use crate::{Cause, DeliveryState};
 
 /// Records that were given up for the same cause.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -28,7 +22,7 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// The headers that tell where a record comes from, with Kafka's names and texts.
+    /// The headers that tell where a record comes from, with Kafka's names, and its texts where it has them.
     #[must_use]
     pub fn headers(
         &self,
@@ -40,6 +34,8 @@ impl DeadLetter {
         let message = match self.cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+            Cause::Deleted | Cause::Compacted => "Offset deleted before the group had finished it.",
+            Cause::UnreadableDelay => "Offset has a delay that cannot be read.",
         };
         let count = self.delivery_count;
         [

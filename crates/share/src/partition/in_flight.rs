@@ -6,8 +6,8 @@ use std::time::Duration;
 use protocol::Str;
 use types::Now;
 
-use super::window::{Run, State};
-use super::{Selection, SharePartition};
+use super::window::{Run, State, Wait};
+use super::{NEVER, Selection, SharePartition};
 use crate::DeliveryState;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,13 @@ impl SharePartition {
     pub fn in_flight(&self, now: Now) -> Vec<InFlight> {
         let unfinished = self.window.runs().iter().filter(|run| !run.is_finished());
         rows(now, unfinished.map(|run| (run, run.first..run.end)))
+    }
+
+    /// The offsets that wait for an operator, because their delay cannot be read.
+    pub fn held(&self) -> impl Iterator<Item = Range<i64>> {
+        let runs = self.window.runs().iter();
+        let held = runs.filter(|run| run.wait() == Some(Wait::Date(NEVER)));
+        held.map(|run| run.first..run.end)
     }
 
     /// The records that a release of `selection` would make available.

@@ -11,6 +11,9 @@
 //!   or of the session             (without dead letters: Archived at once)
 //! ```
 //!
+//! An available record is also given up if the log loses it, or if its delay cannot be read and it can get a
+//! dead letter.
+//!
 //! A change counts only when it is stored. Until then its acknowledgement is not answered, its record
 //! is not delivered again, and the next record with its key waits. One write is under way at a time, and
 //! carries all changes since the last one.
@@ -24,6 +27,7 @@ mod acknowledge;
 mod acquire;
 mod dead_letters;
 mod in_flight;
+mod losses;
 mod writes;
 
 mod window;
@@ -33,13 +37,13 @@ use types::{ErrorCode, Mono, NextOffset, Now, Offset, mutant, sometimes};
 
 pub use acknowledge::{Acknowledgements, Refusal, Selection};
 pub use acquire::{Acquired, Delivery, Demand};
-pub use dead_letters::{Cause, DeadLetter};
+pub use dead_letters::DeadLetter;
 pub use in_flight::InFlight;
-pub use read::{AbortedTransaction, Content, LogBatch, LogRead, RecordFacts, whole_batches};
+pub use read::{AbortedTransaction, Content, LogBatch, LogRead, NEVER, RecordFacts, whole_batches};
 pub use settings::{Rules, Settings};
 pub use writes::StateWrite;
 
-use crate::{DeliveryState, StateBatch};
+use crate::{Cause, DeliveryState, Loss, Losses, Notes, StateBatch};
 use window::{Run, State, Stored, Wait, Window};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -56,6 +60,12 @@ pub struct SharePartition {
     /// The tokens of requests that wait for a write.
     waiting: Vec<(u64, Stored)>,
     first_waits: [Option<Wait>; 2],
+    /// See [`Notes::deleted_end`].
+    deleted_end: i64,
+    losses: Losses,
+    /// A run of deleted records takes only one place of the window while it waits for its dead letters.
+    /// Otherwise a dead-letter topic that is down would stop the queue after each deletion.
+    extra_room: i64,
 }
 
 #[derive(Debug)]
@@ -80,6 +90,12 @@ pub enum Input<'a> {
     /// asked for again.
     DeadLettersWritten(NextOffset),
     LogStart(Offset),
+    /// Retention is about to delete the records before this offset. `read` should contain
+    /// [`SharePartition::next_to_expire`].
+    Expire {
+        before: Offset,
+        read: &'a LogRead,
+    },
     Configure(Settings),
     /// [`SharePartition::deadline`] has passed.
     Timer,
@@ -90,6 +106,8 @@ pub enum Effect {
     Answer(u64, Result<(), Refusal>),
     Write(StateWrite),
     WriteDeadLetters(Vec<DeadLetter>),
+    /// For the log. It comes before the write, so a crash can repeat it.
+    GaveUp(Loss),
 }
 
 impl SharePartition {
@@ -103,6 +121,7 @@ impl SharePartition {
         settings: Settings,
         start_offset: Offset,
         batches: &[StateBatch],
+        notes: &Notes,
     ) -> SharePartition {
         let mut window = Window::new(start_offset.0);
         for batch in batches {
@@ -114,28 +133,36 @@ impl SharePartition {
                 false => batch.delivery_count,
             };
             window.extend(offsets.end);
-            window.update(offsets, |run| {
-                run.count = count;
-                run.state = match batch.delivery_state {
-                    DeliveryState::Available if mutant!("SHR-skip") => {
-                        State::Finished(DeliveryState::Archived)
-                    }
-                    // If a back-off began anew here, workers that come and go might never see its end.
-                    DeliveryState::Available | DeliveryState::Acquired => State::Available(None),
-                    DeliveryState::Archiving if mutant!("SHR-letter") => {
-                        State::Finished(DeliveryState::Archived)
-                    }
-                    DeliveryState::Archiving => State::Archiving {
-                        // The cause is not stored.
-                        cause: match count >= settings.delivery_limit {
-                            true => Cause::DeliveryLimit,
-                            false => Cause::Rejected,
+            // The cause is not stored, and can differ within a batch.
+            let middle = notes.deleted_end.0.clamp(offsets.start, offsets.end);
+            let mut restore = |offsets, is_deleted| {
+                window.update(offsets, |run| {
+                    run.count = count;
+                    run.state = match batch.delivery_state {
+                        DeliveryState::Available if mutant!("SHR-skip") => {
+                            State::Finished(DeliveryState::Archived)
+                        }
+                        DeliveryState::Available | DeliveryState::Acquired => {
+                            State::Available(None)
+                        }
+                        DeliveryState::Archiving if mutant!("SHR-letter") => {
+                            State::Finished(DeliveryState::Archived)
+                        }
+                        DeliveryState::Archiving => State::Archiving {
+                            cause: match count {
+                                _ if count >= settings.delivery_limit => Cause::DeliveryLimit,
+                                _ if is_deleted => Cause::Deleted,
+                                0 => Cause::UnreadableDelay,
+                                _ => Cause::Rejected,
+                            },
+                            is_sent: false,
                         },
-                        is_sent: false,
-                    },
-                    finished => State::Finished(finished),
-                };
-            });
+                        finished => State::Finished(finished),
+                    };
+                })
+            };
+            restore(offsets.start..middle, true);
+            restore(middle..offsets.end, false);
         }
         window.drop_finished();
         let is_new = !mutant!("SHR-start");
@@ -149,9 +176,24 @@ impl SharePartition {
             waiting: Vec::new(),
             // The first step begins that write.
             first_waits: [Some(Wait::Timer(now.mono)), None],
+            deleted_end: notes.deleted_end.0,
+            losses: notes.losses,
+            extra_room: 0,
         };
         loaded.configure(settings);
         loaded
+    }
+
+    /// Lets each record that was delivered wait for its whole back-off, because nobody knows how much of it
+    /// is over. Call it only if another leader has written the state. If each load did this, workers that
+    /// come and go might never see the end of a back-off.
+    pub fn restart_backoffs(&mut self, now: Mono) {
+        self.window.update_all(|run| {
+            if run.state == State::Available(None) {
+                let end = self.settings.backoff_end(now, run.count);
+                run.state = State::Available(end.map(Wait::Timer));
+            }
+        });
     }
 
     /// Takes over the keys and delays that were known before a load. Otherwise all records that wait
@@ -196,11 +238,12 @@ impl SharePartition {
             Input::Confirm => (self.confirmed, self.has_changes) = (Stored::No, true),
             Input::Written(result) => self.written(result, effects),
             Input::DeadLettersWritten(end) => self.dead_letters_written(end),
-            Input::LogStart(start) => self.log_starts_at(start.0),
+            Input::LogStart(start) => self.log_starts_at(start),
+            Input::Expire { before, read } => self.expire_records(before, read),
             Input::Configure(settings) => self.configure(settings),
             Input::Timer => {}
         }
-        self.end_step(effects);
+        self.end_step(now, effects);
     }
 
     /// A step that gives a member records. `read` should contain [`SharePartition::next_offset`].
@@ -213,7 +256,7 @@ impl SharePartition {
     ) -> Acquired {
         self.expire(now);
         let acquired = self.lock_records(now, demand, read);
-        self.end_step(effects);
+        self.end_step(now, effects);
         acquired
     }
 
@@ -237,7 +280,7 @@ impl SharePartition {
         waits.map(|wait| wait.end(now)).min()
     }
 
-    /// All records before this offset are finished, or deleted from the log.
+    /// All records before this offset are finished.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
         Offset(self.window.start())
@@ -266,32 +309,12 @@ impl SharePartition {
         !self.is_writing && !has_changes && !self.window.runs().iter().any(is_busy)
     }
 
-    fn end_step(&mut self, effects: &mut Vec<Effect>) {
+    fn end_step(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.count_losses(now, effects);
         self.write(effects);
         self.write_dead_letters(effects);
         self.first_waits = self.window.first_waits();
         self.window.check();
-    }
-
-    /// Forgets deleted records, except those that wait for their dead letters.
-    fn log_starts_at(&mut self, start: i64) {
-        if start <= self.window.start() || mutant!("SHR-08") {
-            return;
-        }
-        sometimes!(Uncommon: "the log start passes the start of a share partition");
-        self.window.extend(start);
-        let is_kept = |run: &Run| matches!(run.state, State::Archiving { .. });
-        let kept = self.window.runs().iter().find(|run| is_kept(run));
-        let first = kept.map_or(start, |run| run.first.min(start));
-        self.has_changes |= first > self.window.start();
-        self.window.cut_before(first);
-        self.window.update(first..start, |run| {
-            if !is_kept(run) && !run.is_finished() {
-                sometimes!(Rare: "a shared record is deleted beside a dead letter");
-                run.finish(DeliveryState::Archived);
-                self.has_changes = true;
-            }
-        });
     }
 
     fn expire(&mut self, now: Now) {
@@ -329,6 +352,9 @@ impl SharePartition {
                 }
                 State::Available(_) if run.count == 0 && has_new_rules => {
                     run.state = State::Available(None);
+                }
+                State::Available(Some(Wait::Date(NEVER))) if settings.has_dead_letters => {
+                    run.give_up(&settings, Cause::UnreadableDelay);
                 }
                 State::Archiving { .. } if !settings.has_dead_letters => {
                     run.finish(DeliveryState::Archived);

@@ -4,20 +4,23 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use records::{Batch, BatchError, BatchHeader, Batches, RecordIter, RecordView};
-use types::{Offset, Wall, knob};
+use types::{Offset, TimestampMs, Wall, knob};
 
 use super::Rules;
 
 /// A read ends after so many inspected records. Compressed batches can have millions.
 const INSPECTED_MAX: usize = 20_000;
 
+/// The time of a record whose delay cannot be read.
+pub const NEVER: Wall = Wall(i64::MAX);
+/// As milliseconds, these numbers are times before 1974. Their writers have meant seconds.
+const SECONDS: Range<i64> = 1_000_000_000..100_000_000_000;
+
 /// All batches that the log has from `from` to the end of the last one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogRead {
     from: Offset,
     pub batches: Vec<LogBatch>,
-    /// The first record whose header [`Rules::not_before_header`] is not a number.
-    pub malformed_time: Option<Offset>,
     bytes: usize,
 }
 
@@ -30,8 +33,10 @@ pub struct LogBatch {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// A control batch, an empty batch, or one of an aborted transaction.
+    /// A control batch, or one of an aborted transaction.
     Nothing,
+    /// Compaction has removed all its records.
+    Removed,
     /// No rule needs the records, or they cannot be decoded. Members report the gaps between them.
     Unread,
     Records(Vec<RecordFacts>),
@@ -63,7 +68,7 @@ impl LogRead {
         decompressed_bytes_max: usize,
     ) -> LogRead {
         let mut room = knob!("records inspected in a read of a queue": INSPECTED_MAX, 1..=10);
-        let (mut batches, mut malformed_time) = (Vec::new(), None);
+        let mut batches = Vec::new();
         let (mut decompressed, mut aborted) = (0, aborted.to_vec());
         aborted.sort_unstable_by_key(|it| (it.producer_id, it.offsets.end));
         for batch in whole_batches(chunks) {
@@ -71,12 +76,18 @@ impl LogRead {
             let mut offsets = header.base_offset.0..header.next_offset().0;
             let content = if has_nothing(header, &aborted) {
                 Content::Nothing
+            } else if header.records_count == 0 {
+                Content::Removed
             } else if rules.need_records() {
                 let body = batch.body(decompressed_bytes_max);
                 decompressed += body.as_ref().map_or(decompressed_bytes_max, Bytes::len);
-                let records = body
-                    .and_then(|body| inspect(header, body, from, room, rules, &mut malformed_time));
-                records.map_or(Content::Unread, Content::Records)
+                match body.and_then(|body| inspect(header, body, from, room, rules)) {
+                    Ok(records) => Content::Records(records),
+                    Err(_) if rules.can_delay() => {
+                        Content::Records(guess(header, from, room, rules))
+                    }
+                    Err(_) => Content::Unread,
+                }
             } else {
                 Content::Unread
             };
@@ -95,10 +106,7 @@ impl LogRead {
                 break;
             }
         }
-        LogRead {
-            malformed_time,
-            ..LogRead::of(from, batches)
-        }
+        LogRead::of(from, batches)
     }
 
     #[must_use]
@@ -107,7 +115,6 @@ impl LogRead {
         LogRead {
             from,
             batches,
-            malformed_time: None,
             bytes,
         }
     }
@@ -115,6 +122,18 @@ impl LogRead {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The first record whose delay cannot be read.
+    #[must_use]
+    pub fn malformed_time(&self) -> Option<Offset> {
+        self.batches.iter().find_map(|batch| match &batch.content {
+            Content::Records(records) => {
+                let malformed = records.iter().find(|it| it.not_before == NEVER);
+                malformed.map(|it| Offset(it.offset))
+            }
+            _ => None,
+        })
     }
 
     /// Whether the read tells what is at `offset`.
@@ -154,7 +173,6 @@ fn has_nothing(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
     let is_in =
         |it: &AbortedTransaction| it.producer_id == producer_id && it.offsets.contains(&offset);
     header.attributes.is_control()
-        || header.records_count == 0
         || (header.attributes.is_transactional() && aborted.get(next).is_some_and(is_in))
 }
 
@@ -165,7 +183,6 @@ fn inspect(
     from: Offset,
     records_max: usize,
     rules: &Rules,
-    malformed_time: &mut Option<Offset>,
 ) -> Result<Vec<RecordFacts>, BatchError> {
     let records = RecordIter::new(*header, body)?;
     let mut all = Vec::new();
@@ -177,29 +194,54 @@ fn inspect(
         }
         if offset >= from {
             let timestamp = header.timestamp_of(view.timestamp_delta);
-            let delayed = (rules.delay_ms > 0).then(|| timestamp.0.saturating_add(rules.delay_ms));
-            let stated = stated_time(&view, rules).unwrap_or_else(|| {
-                malformed_time.get_or_insert(offset);
-                i64::MIN
-            });
             all.push(RecordFacts {
                 offset: offset.0,
                 key: view.key.filter(|_| rules.is_ordered_by_key).map(hash),
-                not_before: Wall(stated.max(delayed.unwrap_or(i64::MIN))),
+                not_before: stated_time(&view, rules).max(end_of_delay(timestamp, rules)),
             });
         }
     }
     Ok(all)
 }
 
-/// The time in the record's header, or `i64::MIN` without that header. `None` if it is not a number.
-fn stated_time(view: &RecordView<'_>, rules: &Rules) -> Option<i64> {
+/// The same for a batch that cannot be decoded. None of its records is due before the newest.
+fn guess(
+    header: &BatchHeader,
+    from: Offset,
+    records_max: usize,
+    rules: &Rules,
+) -> Vec<RecordFacts> {
+    let not_before = match rules.not_before_header.is_empty() {
+        true => end_of_delay(header.max_timestamp, rules),
+        false => NEVER,
+    };
+    let offsets = header.base_offset.max(from).0..header.next_offset().0;
+    let facts = |offset| RecordFacts {
+        offset,
+        key: None,
+        not_before,
+    };
+    offsets.take(records_max).map(facts).collect()
+}
+
+/// When the delay of the topic ends for a record.
+fn end_of_delay(timestamp: TimestampMs, rules: &Rules) -> Wall {
+    match (rules.delay_ms, timestamp.0) {
+        (..=0, _) => Wall(i64::MIN),
+        (_, ..0) => NEVER,
+        (delay_ms, ms) => Wall(ms.saturating_add(delay_ms)),
+    }
+}
+
+/// The time in the record's header. Without that header, it is long ago.
+fn stated_time(view: &RecordView<'_>, rules: &Rules) -> Wall {
     let name = rules.not_before_header.as_bytes();
     let named = (view.headers()).filter(|(key, _)| !name.is_empty() && *key == name);
-    match named.last() {
-        Some((_, value)) => str::from_utf8(value?).ok()?.parse().ok(),
-        None => Some(i64::MIN),
-    }
+    let Some((_, value)) = named.last() else {
+        return Wall(i64::MIN);
+    };
+    let ms = value.and_then(|it| str::from_utf8(it).ok()?.parse::<i64>().ok());
+    ms.filter(|it| !SECONDS.contains(it)).map_or(NEVER, Wall)
 }
 
 /// FNV-1a.

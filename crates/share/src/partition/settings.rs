@@ -57,6 +57,19 @@ impl Settings {
 impl Rules {
     #[must_use]
     pub fn need_records(&self) -> bool {
-        self.is_ordered_by_key || self.delay_ms > 0 || !self.not_before_header.is_empty()
+        self.is_ordered_by_key || self.can_delay()
+    }
+
+    /// Rules with which a read tells each offset that has a record.
+    #[must_use]
+    pub fn with_offsets() -> Rules {
+        Rules {
+            is_ordered_by_key: true,
+            ..Rules::default()
+        }
+    }
+
+    pub(super) fn can_delay(&self) -> bool {
+        self.delay_ms > 0 || !self.not_before_header.is_empty()
     }
 }

@@ -8,8 +8,8 @@ use std::ops::Range;
 use protocol::Str;
 use types::{Mono, Now, Wall};
 
-use super::{Cause, Settings};
-use crate::DeliveryState;
+use super::Settings;
+use crate::{Cause, DeliveryState};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Window {
@@ -30,6 +30,8 @@ pub(super) struct Run {
     pub is_inspected: bool,
     /// The hash of the record's key, as long as later records with that key must wait.
     pub key: Option<u64>,
+    /// Set if this step has given the records up. The end of the step counts them.
+    pub loss: Option<Cause>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -140,6 +142,7 @@ impl Window {
                 stored: Stored::Yes,
                 is_inspected: false,
                 key: None,
+                loss: None,
             });
             self.join(self.runs.len() - 1..self.runs.len());
         }
@@ -169,7 +172,7 @@ impl Window {
         self.cut_before(open.map_or(self.end(), |run| run.first));
     }
 
-    pub fn cut_before(&mut self, start: i64) {
+    fn cut_before(&mut self, start: i64) {
         assert!(start >= self.start, "the start offset never goes back");
         let place = self.split(start);
         let cut = self.runs.drain(..place);
@@ -258,8 +261,14 @@ impl Run {
         }
     }
 
-    pub fn give_up(&mut self, settings: &Settings, cause: Cause) {
+    /// Finishes the records without dead letters. `loss` is `None` if they were never meant for a member.
+    pub fn archive(&mut self, loss: Option<Cause>) {
         self.finish(DeliveryState::Archived);
+        self.loss = loss;
+    }
+
+    pub fn give_up(&mut self, settings: &Settings, cause: Cause) {
+        self.archive(Some(cause));
         if settings.has_dead_letters {
             let is_sent = false;
             self.state = State::Archiving { cause, is_sent };
@@ -279,7 +288,7 @@ impl Run {
         let is_alike = (&self.state, self.count, self.stored, self.is_inspected)
             == (&next.state, next.count, next.stored, next.is_inspected);
         let are_settled = self.is_settled() && next.is_settled();
-        if self.key.or(next.key).is_some() || !(is_alike || are_settled) {
+        if self.key.or(next.key).is_some() || self.loss != next.loss || !(is_alike || are_settled) {
             return false;
         }
         if are_settled {

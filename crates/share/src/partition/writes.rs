@@ -4,15 +4,17 @@ use types::{ErrorCode, Offset, mutant, sometimes};
 
 use super::window::{Run, State, Stored};
 use super::{Effect, Refusal, SharePartition};
-use crate::StateBatch;
+use crate::{Notes, StateBatch};
 
 /// The content of a WriteShareGroupState request.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct StateWrite {
     pub start_offset: Offset,
     /// The finished offsets from the start offset on. They do not count as lag.
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
+    /// The caller adds the writer.
+    pub notes: Notes,
 }
 
 impl SharePartition {
@@ -44,6 +46,11 @@ impl SharePartition {
             start_offset: Offset(start),
             delivery_complete_count: i32::try_from(finished).unwrap_or(i32::MAX),
             batches: changed.map(batch_of).collect(),
+            notes: Notes {
+                writer: None,
+                deleted_end: Offset(self.deleted_end),
+                losses: self.losses,
+            },
         }));
         self.advance(Stored::No, Stored::Writing);
     }

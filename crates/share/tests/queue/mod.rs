@@ -4,10 +4,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_share::StateBatch;
 use ottla_share::partition::{
-    AbortedTransaction, Acknowledgements, Demand, Effect, Input, LogRead, Settings, SharePartition,
+    AbortedTransaction, Acknowledgements, Demand, Effect, Input, LogRead, Rules, Settings,
+    SharePartition,
 };
+use ottla_share::{Notes, StateBatch};
 use protocol::Str;
 use records::{BatchBuilder, Codec};
 use types::{Mono, Now, Offset, TimestampMs, Wall};
@@ -27,6 +28,7 @@ pub struct Queue {
     pub log: Vec<Bytes>,
     pub aborted: Vec<AbortedTransaction>,
     pub stored: (Offset, Vec<StateBatch>),
+    pub notes: Notes,
     /// Whether a write succeeds at once. Otherwise the test steps its result.
     pub stores_at_once: bool,
 }
@@ -34,12 +36,13 @@ pub struct Queue {
 impl Queue {
     pub fn new(settings: Settings, log: Vec<Bytes>) -> Queue {
         let mut queue = Queue {
-            core: SharePartition::load(Now::default(), settings, Offset(0), &[]),
+            core: SharePartition::load(Now::default(), settings, Offset(0), &[], &Notes::default()),
             ms: 0,
             jump_ms: 0,
             log,
             aborted: Vec::new(),
             stored: (Offset(0), Vec::new()),
+            notes: Notes::default(),
             stores_at_once: true,
         };
         assert_eq!(queue.step(Input::Timer), "write from 0");
@@ -60,11 +63,11 @@ impl Queue {
     fn carry_out(&mut self, mut effects: Vec<Effect>, mut lines: Vec<String>) -> String {
         while !effects.is_empty() {
             let effect = effects.remove(0);
-            lines.push(text(&effect));
+            lines.extend(text(&effect));
             if let Effect::Write(write) = effect {
                 let batches =
                     ottla_share::merge(&self.stored.1, &write.batches, write.start_offset);
-                self.stored = (write.start_offset, batches);
+                (self.stored, self.notes) = ((write.start_offset, batches), write.notes);
                 if self.stores_at_once {
                     (self.core).step(self.now(), Input::Written(Ok(())), &mut effects);
                 }
@@ -101,6 +104,28 @@ impl Queue {
         })
     }
 
+    /// Retention is about to delete the records before `before`.
+    pub fn expire(&mut self, before: i64) -> String {
+        let before = Offset(before);
+        let Some(from) = self.core.next_to_expire(before) else {
+            return String::new();
+        };
+        let read = &LogRead::new(
+            from,
+            &self.log,
+            &self.aborted,
+            &Rules::with_offsets(),
+            1 << 20,
+        );
+        self.step(Input::Expire { before, read })
+    }
+
+    /// The stored counts of the records that were given up.
+    pub fn losses(&self) -> String {
+        let counts = self.notes.losses.counts().filter(|it| it.1 > 0);
+        Vec::from_iter(counts.map(|(cause, count)| format!("{count} {}", cause.name()))).join(", ")
+    }
+
     pub fn at(&mut self, ms: i64) -> String {
         self.ms = ms;
         self.step(Input::Timer)
@@ -108,7 +133,13 @@ impl Queue {
 
     pub fn fail_over(&mut self) -> String {
         let settings = self.core.settings().clone();
-        self.core = SharePartition::load(self.now(), settings, self.stored.0, &self.stored.1);
+        self.core = SharePartition::load(
+            self.now(),
+            settings,
+            self.stored.0,
+            &self.stored.1,
+            &self.notes,
+        );
         self.step(Input::Timer)
     }
 }
@@ -129,8 +160,9 @@ fn range(offsets: &Range<i64>) -> String {
     format!("{}-{}", offsets.start, offsets.end - 1)
 }
 
-fn text(effect: &Effect) -> String {
+fn text(effect: &Effect) -> Option<String> {
     let parts: Vec<String> = match effect {
+        Effect::GaveUp(_) => return None,
         Effect::Answer(_, Ok(())) => vec!["ok".to_owned()],
         Effect::Answer(_, Err(refusal)) => vec![refusal.error.name().to_owned()],
         Effect::WriteDeadLetters(letters) => (letters.iter())
@@ -147,7 +179,7 @@ fn text(effect: &Effect) -> String {
             [start].into_iter().chain(batches).chain(complete).collect()
         }
     };
-    parts.join(", ")
+    Some(parts.join(", "))
 }
 
 /// A batch with one record for each letter of `keys`. A dot is a record without a key.

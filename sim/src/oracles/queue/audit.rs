@@ -25,6 +25,8 @@ pub enum Cause {
     Rejected,
     /// Its last delivery has failed.
     Limit,
+    /// It has left the log.
+    Deleted,
 }
 
 impl Queue {
@@ -37,13 +39,14 @@ impl Queue {
         let has_cause = match letter.cause {
             Cause::Rejected => task.said.iter().any(|it| it.verdict == Verdict::Reject),
             Cause::Limit => count == limit,
+            Cause::Deleted => self.may_be_deleted(place),
         };
         // After a reset, the letter may be of another generation than the accept.
         let is_accepted = self.generation == 0
             && (task.said.iter()).any(|it| it.verdict == Verdict::Accept && it.had_lock);
         let is_true = has_cause
             && !is_accepted
-            && (1..=limit).contains(&count)
+            && (i16::from(letter.cause != Cause::Deleted)..=limit).contains(&count)
             && self.may_have_had(place, count, None, Time::MAX)
             && (letter.has_copy || self.may_be_gone(place));
         judge.check("SH10", is_true, || format!("{letter:?} follows {task:?}"));

@@ -87,6 +87,7 @@ fn parse(record: &ConsumerRecord) -> Option<Letter> {
         cause: match text("message")? {
             "Offset rejected by client." => Cause::Rejected,
             "Offset delivery count exceeded the threshold." => Cause::Limit,
+            "Offset deleted before the group had finished it." => Cause::Deleted,
             _ => return None,
         },
         has_copy: record.key.is_some() || record.value.is_some(),

@@ -201,7 +201,7 @@ impl<E: Env> Task<E> {
         match done {
             _ if self.fetches.is_outdated => {}
             ReadDone::Records(read, _turn) => {
-                if let Some(offset) = read.malformed_time {
+                if let Some(offset) = read.malformed_time() {
                     self.report_malformed_time(offset);
                 }
                 self.fetches.kept[self.fetches.slot] = None;
@@ -215,31 +215,13 @@ impl<E: Env> Task<E> {
                 self.fill_baskets();
             }
             ReadDone::StillThere => self.fill_baskets(),
-            ReadDone::LogStart(start) => self.skip_deleted(start),
+            ReadDone::LogStart(start) => self.step(Input::LogStart(start)),
             ReadDone::LogEnd(end) => {
                 self.fetches.log_end = (!self.fetches.has_news).then_some(end);
             }
             ReadDone::Unwanted => {}
             ReadDone::TryAgain => self.fetches.end_first_looks(),
             ReadDone::Failed(error) => self.fetches.refuse_all(self.key.partition, error.into()),
-        }
-    }
-
-    fn skip_deleted(&mut self, log_start: Offset) {
-        let start = |task: &Self| task.core.as_ref().map(|it| it.start_offset().0);
-        let first = start(self);
-        self.step(Input::LogStart(log_start));
-        if start(self) > first {
-            let (image, at) = (self.services.cluster.image(), self.key.partition);
-            tracing::warn!(
-                event = "share_records_deleted",
-                group = &*self.key.group_id,
-                topic = image.topic_by_id(at.topic_id).map(|it| &*it.name),
-                partition = at.partition.0,
-                first,
-                log_start = log_start.0,
-                "offsets were deleted before the share group had finished all of them"
-            );
         }
     }
 
@@ -255,8 +237,9 @@ impl<E: Env> Task<E> {
             partition = at.partition.0,
             offset = offset.0,
             header = &*self.settings.rules.not_before_header,
-            "a header is not a whole number of milliseconds, so it does not delay its record; \
-             further such records of this partition are not logged"
+            dead_letters = self.settings.has_dead_letters,
+            "the delay of a record cannot be read, so no worker gets it: it becomes a dead letter if the \
+             group has them, and waits otherwise; further such records of this partition are not logged"
         );
     }
 
