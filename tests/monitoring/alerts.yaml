@@ -99,6 +99,15 @@ tests:
       - {expr: 'count(ALERTS{alertname="LinkFallsBehind", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 3}]}
       - {expr: 'count(ALERTS{alertname="RecordsAfterPromotion", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
 
+  - name: a share group gives up a task
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_given_up_timestamp_seconds{instance="1", consumergroup="a", topic="t"}', values: 60x90}
+      - {series: 'ottla_share_given_up_timestamp_seconds{instance="1", consumergroup="b", topic="t"}', values: 0x90}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="QueueGivesUpTasks", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="QueueGivesUpTasks", alertstate="firing"})', eval_time: 70m, exp_samples: []}
+
   - name: a bucket fails, falls behind, and loses an object
     interval: 1m
     input_series:

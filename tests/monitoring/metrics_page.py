@@ -72,6 +72,7 @@ def scrape():
         site.env["OTTLA_BOOTSTRAP"] = site.ports("localhost:9091")
         for command in "topic create orders -c remote.storage.enable=true", "produce orders <<< x", "consume orders --group billing -n 1":
             site.run(f"ottla {command} --timeout 60s")
+        site.run("ottla group share seek workers --to start --topic orders --yes --timeout 60s")
         add_link(site)
         text = ""
 

@@ -1,7 +1,7 @@
-//! The records that a share group has in flight.
+//! The records that a share group has in flight, and those that it has given up.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use client::group::share_admin::{InFlightState, Unfinished};
@@ -16,6 +16,7 @@ use crate::output::{self, rows};
 /// The type of these groups.
 pub const SHARE: &str = "share";
 pub const DELAYED: &str = "delayed";
+const RECENT: Duration = Duration::from_hours(24);
 
 rows! {
     /// Consecutive records that a share group has begun but not finished.
@@ -39,6 +40,68 @@ rows! {
         /// In how many seconds its lock, or the delay, ends.
         remaining_s: Option<f64> => "REMAINING-S",
     }
+    /// Records of a topic that a share group has passed, although no worker has accepted them.
+    struct RecordsGivenUp {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// `rejected`, `delivery_limit`, `deleted`, `unreadable_delay` or `compacted`.
+        cause: String => "CAUSE",
+        /// Number of records, since the group has first read the topic.
+        records: i64 => "RECORDS",
+        /// When the group has last given up a record of the topic for any cause, in milliseconds since 1970.
+        last_ms: i64,
+    }
+}
+
+pub async fn given_up(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+) -> Result<Vec<RecordsGivenUp>, Failure> {
+    let found = admin.share_given_up(group).await;
+    let found = found.map_err(|error| super::show::offsets_unread(group, &error))?;
+    let mut topics = BTreeMap::<Str, (BTreeMap<Str, i64>, i64)>::new();
+    for (at, it) in found {
+        let (sums, last_ms) = topics.entry(at.topic).or_default();
+        *last_ms = it.last.0.max(*last_ms);
+        for (cause, records) in it.records {
+            let sum = sums.entry(cause).or_default();
+            *sum = sum.saturating_add(records);
+        }
+    }
+    let rows = topics.iter().flat_map(|(topic, (sums, last_ms))| {
+        sums.iter().map(|(cause, records)| RecordsGivenUp {
+            topic: topic.to_string(),
+            cause: cause.to_string(),
+            records: *records,
+            last_ms: *last_ms,
+        })
+    });
+    Ok(rows.collect())
+}
+
+/// The sum of `rows` with their causes, such as `3 (2 deleted, 1 rejected)`. `None` without rows.
+#[must_use]
+pub fn given_up_text(rows: &[RecordsGivenUp]) -> Option<String> {
+    let mut causes = BTreeMap::<&str, i128>::new();
+    for row in rows {
+        *causes.entry(&row.cause).or_default() += i128::from(row.records);
+    }
+    let parts = causes
+        .iter()
+        .map(|(cause, records)| format!("{records} {}", output::printable(cause)));
+    let (sum, parts): (i128, _) = (causes.values().sum(), Vec::from_iter(parts).join(", "));
+    (!rows.is_empty()).then(|| format!("{sum} ({parts})"))
+}
+
+/// A warning, if the group has given up a record within the last day.
+#[must_use]
+pub fn recent_losses(rows: &[RecordsGivenUp]) -> Option<String> {
+    let last_ms = rows.iter().map(|it| it.last_ms).max()?;
+    let last = UNIX_EPOCH + Duration::from_millis(last_ms.try_into().ok()?);
+    let text = given_up_text(rows).filter(|_| last.elapsed().unwrap_or_default() < RECENT)?;
+    Some(format!(
+        "records were given up within the last day; so far {text}"
+    ))
 }
 
 /// The records in flight, and the warnings of their partitions.

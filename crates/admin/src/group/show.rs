@@ -11,7 +11,7 @@ use protocol::Str;
 use types::ErrorCode;
 
 use super::lag;
-use super::share::SHARE;
+use super::share::{RecordsGivenUp, SHARE, given_up};
 use crate::exit::{Failure, Tally};
 use crate::output::rows;
 use crate::range;
@@ -37,6 +37,8 @@ rows! {
         members: Vec<Member>,
         /// The partitions that have a committed offset or are assigned to a member.
         partitions: Vec<GroupPartition>,
+        /// The records that a share group has passed, although no worker has accepted them. Apache Kafka does not tell them.
+        given_up: Vec<RecordsGivenUp>,
     }
     /// A member of a group.
     struct Member {
@@ -88,7 +90,7 @@ pub async fn share_offsets(
     Ok(found.map_err(|error| offsets_unread(group, &error))?)
 }
 
-fn offsets_unread(group: &Str, error: &client::Error) -> Failure {
+pub(super) fn offsets_unread(group: &Str, error: &client::Error) -> Failure {
     Failure::client(&format!("reading the offsets of group {group}"), error)
 }
 
@@ -179,6 +181,10 @@ pub async fn describe_one(
             .sum(),
         members: group.members.iter().map(member).collect(),
         partitions,
+        given_up: match shared {
+            Some(_) => given_up(admin, &group.id).await?,
+            None => Vec::new(),
+        },
     })
 }
 

@@ -17,7 +17,7 @@ use client::{Admin, Error};
 use env_tokio::TokioEnv;
 
 use super::{
-    Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, links, schemas,
+    Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, links, queues, schemas,
 };
 use crate::cluster::health;
 
@@ -46,7 +46,7 @@ const OF_ONE_NODE: &[&str] = &[
 
 /// Look for trouble that has not yet caused a failure.
 ///
-/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, the bucket, links, settings that differ
+/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, the bucket, links, queues, settings that differ
 /// between brokers, the spread of leaders, hanging transactions, and the topics of the schema registry and of Connect.
 /// The exit code is 1 if a check fails.
 #[derive(Debug, Args)]
@@ -109,6 +109,7 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
             ("journal", journals::check(admin, &mut checks).await),
             ("bucket", bucket::check(admin, &mut checks).await),
             ("links", links::check(admin, &mut checks).await),
+            ("queues", queues::check(admin, &mut checks).await),
             ("settings", settings(admin, &mut checks).await),
             ("leaders", leaders(admin, &mut checks).await),
             ("transactions", transactions(admin, &mut checks).await),

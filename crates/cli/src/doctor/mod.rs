@@ -9,6 +9,7 @@ mod copies;
 mod host;
 mod journals;
 mod links;
+mod queues;
 mod schemas;
 
 use admin::exit::{Exit, Failure};

@@ -66,6 +66,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Check the firewalls, advertised listeners and certificates of both. The coordinators return at the first rebalance after the repair.";
     "data_mark_failed" "The node cannot write its mark into ottla.data.marks.dir, so a missing data directory would look like a first start."
         "Create that directory, and let the node's user write to it.";
+    "dead_letters_overdue" "Retention has waited too long for the dead letters of a share group, and deletes the records. The missing letters are written later, without copies."
+        "`ottla group share describe` says why dead letters cannot be written, and `ottla cluster health` whether __share_group_state is available.";
     "dead_letters_waiting" "A share group cannot write to its dead-letter topic. The records are kept, and the node tries again."
         "Remove the cause in the field `why`. `ottla group share describe GROUP` shows the records.";
     "decision_refused" "The log of a coordinator or of the controller refused a write. Its state is loaded again."
@@ -168,8 +170,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Remove the cause in the field `error`, and start the node again.";
     "node_not_ready" "The node has started, but does not serve clients yet."
         "The message says what it waits for. Usually other voters must be started.";
-    "not_before_malformed" "The header that ottla.share.not.before.header names is not a number, so it does not delay its record."
-        "Correct the producer: the value is milliseconds since 1970, as decimal text. Only the first record of a partition is logged.";
+    "not_before_malformed" "The delay of a record cannot be read: its header is no time in milliseconds, it has no timestamp, or its batch cannot be decoded. It becomes a dead letter if the group has them, and waits otherwise."
+        "Correct the producer: the value is milliseconds since 1970, as decimal text. `ottla group share release GROUP --offsets N` runs a record that waits. Only the first record of a partition is logged.";
     "object_broken" "An object in the bucket is missing, damaged or archived. Consumers get an error at its records, unless the leader finds them elsewhere."
         "Bring the object back, or give its records up with `ottla objects skip`. `ottla objects verify` names their offsets.";
     "old_log_found" "A replica lacks records that it had acknowledged. Another replica has them and leads, and the first copies them."
@@ -192,8 +194,12 @@ pub(super) const EVENTS: &[Event] = events! {
         "Read the record at the offset in the message. Write a tombstone or a valid value with the same key.";
     "schemas_unavailable" "The schema registry could not read its topic _schemas after the node started. It keeps trying."
         "Nothing if other nodes are still starting. Otherwise the node must reach the advertised inter-broker listeners, and its own user needs the rights of a super user.";
-    "share_records_deleted" "Retention or an operator has deleted offsets that a share group had not finished. They get no delivery and no dead letter."
-        "Keep the retention of the topic above the lag of the group, and above the longest delay of a record. A single offset may only have been the marker of a transaction.";
+    "share_log_truncated" "A share group was further than its partition now is, as after an unclean election, a repair, or a seek beyond the end. It has moved back, and gets all new records."
+        "Nothing for the group. Tasks that only the lost part of the log had are gone, so ask their producers to send them again.";
+    "share_records_deleted" "Retention, a trim or compaction takes records that a share group has not finished. They are counted, and the field `dead_letters` says whether they become dead letters."
+        "Keep the retention of the topic above the lag of the group, and above the longest delay of a record. If the records were already gone, the count includes the markers of transactions.";
+    "share_records_given_up" "A share group gives up records, because a worker has rejected them, their last delivery has failed, or their delay cannot be read. The field `cause` says which."
+        "If the field `dead_letters` is true, `ottla topic redrive` runs them again. Otherwise they are still in their topic, from offset `first` to `last`, and errors.deadletterqueue.topic.name gives the group dead letters.";
     "share_state_failed" "The progress of a share group could not be stored, reset or deleted. Records may be delivered again."
         "`ottla cluster health` says whether __share_group_state is available. Repeat a seek or a deletion that has failed.";
     "shutdown_waits" "The node got SIGTERM, but goes on serving, because another node is down or catching up."

@@ -8,7 +8,9 @@ use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure, Tally};
 use admin::group::Selection;
-use admin::group::share::{DELAYED, RecordsInFlight, SHARE, in_flight, rows_of, unread};
+use admin::group::share::{
+    DELAYED, RecordsGivenUp, RecordsInFlight, SHARE, given_up, in_flight, rows_of, unread,
+};
 use admin::group::show::Member;
 use admin::output::{self, Output, command, lines, rows, table, tell};
 use anyhow::Result;
@@ -115,7 +117,9 @@ rows! {
         partitions: Vec<SharePartition>,
         /// The records that the group has begun but not finished. Apache Kafka does not tell them.
         in_flight: Vec<RecordsInFlight>,
-        /// Why records cannot go on: the limit of locks is reached, or dead letters cannot be written.
+        /// The records that the group has passed, although no worker has accepted them. Apache Kafka does not tell them.
+        given_up: Vec<RecordsGivenUp>,
+        /// Why records cannot go on: the limit of locks is reached, a delay cannot be read, or dead letters cannot be written.
         warnings: Vec<String>,
     }
     /// A partition of a share group.
@@ -224,6 +228,7 @@ async fn describe_one(
             .collect(),
         partitions: partitions.collect(),
         in_flight,
+        given_up: given_up(admin, &group.id).await?,
         warnings,
     })
 }
@@ -242,6 +247,7 @@ fn text(group: &DescribedShareGroup, output: Output) -> String {
     let tables = [
         (!group.partitions.is_empty()).then(|| ("Partitions", table(output, &group.partitions))),
         (!group.in_flight.is_empty()).then(|| ("In flight", table(output, &group.in_flight))),
+        (!group.given_up.is_empty()).then(|| ("Given up", table(output, &group.given_up))),
         (!group.members.is_empty()).then(|| ("Members", table(output, &group.members))),
     ];
     for (title, table) in tables.iter().flatten() {

@@ -2,7 +2,7 @@
 
 use admin::completion;
 use admin::exit::{Exit, Failure, Tally};
-use admin::group::share::SHARE;
+use admin::group::share::{SHARE, given_up_text};
 use admin::group::show::{DescribedGroup, describe_one, uncommitted};
 use admin::output::{self, Output, command, lines, table, tell};
 use admin::topic::nearest;
@@ -107,6 +107,9 @@ fn text(group: &DescribedGroup, output: Output) -> String {
         group.members.len(),
         group.lag
     ));
+    if let Some(given_up) = given_up_text(&group.given_up) {
+        text.push_str(&format!("given up:     {given_up}\n"));
+    }
     if !group.partitions.is_empty() {
         text.push('\n');
         text.push_str(&table(output, &group.partitions));

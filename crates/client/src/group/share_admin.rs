@@ -10,6 +10,7 @@ use protocol::alter_share_group_offsets_request::{
 };
 use protocol::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use protocol::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
 use protocol::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
@@ -19,7 +20,7 @@ use protocol::{
     DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
     ShareGroupDescribeRequest, Str,
 };
-use types::{ErrorCode, Mono, Offset};
+use types::{ErrorCode, Mono, Offset, TimestampMs};
 
 use super::admin::{GroupDescription, MemberDescription, not_found};
 use crate::cluster::{CoordinatorKind, PerPartition, Repeat};
@@ -37,6 +38,15 @@ pub struct ShareOffset {
     pub start: Option<Offset>,
     /// How many records the group has yet to finish, if that is known.
     pub lag: Option<i64>,
+}
+
+/// The records of a partition that a share group has passed, although no member has accepted them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GivenUp {
+    /// Their number for each cause: `rejected`, `delivery_limit`, `deleted`, `unreadable_delay` or `compacted`.
+    pub records: BTreeMap<Str, i64>,
+    /// When the last of them was given up.
+    pub last: TimestampMs,
 }
 
 /// What a share group has begun but not finished in a partition.
@@ -133,12 +143,49 @@ impl<E: Env> Admin<E> {
         &mut self,
         group: &Str,
     ) -> Result<BTreeMap<TopicPartition, ShareOffset>> {
+        let described = self.describe_share_offsets(group, false).await?;
+        let offsets = described.into_iter().map(|(at, it)| {
+            let offset = ShareOffset {
+                start: (it.start_offset >= 0).then_some(Offset(it.start_offset)),
+                lag: (it.lag >= 0).then_some(it.lag),
+            };
+            (at, offset)
+        });
+        Ok(offsets.collect())
+    }
+
+    /// The partitions in which a share group has ever given up records. Only Ottla tells this; with other
+    /// brokers there are none.
+    ///
+    /// # Errors
+    /// A coordinator does not answer, or refuses.
+    pub async fn share_given_up(
+        &mut self,
+        group: &Str,
+    ) -> Result<BTreeMap<TopicPartition, GivenUp>> {
+        let mut described = self.describe_share_offsets(group, true).await?;
+        described.retain(|(_, it)| !it.ottla_given_up.is_empty());
+        let all = described.into_iter().map(|(at, it)| {
+            let counts = it.ottla_given_up.iter();
+            let records = counts.map(|it| (it.cause.detached(), it.records)).collect();
+            let last = TimestampMs(it.ottla_given_up_at);
+            (at, GivenUp { records, last })
+        });
+        Ok(all.collect())
+    }
+
+    async fn describe_share_offsets(
+        &mut self,
+        group: &Str,
+        ottla_wants_given_up: bool,
+    ) -> Result<Vec<(TopicPartition, DescribeShareGroupOffsetsResponsePartition)>> {
         let deadline = self.cluster().deadline();
         let request = DescribeShareGroupOffsetsRequest {
             groups: vec![DescribeShareGroupOffsetsRequestGroup {
                 group_id: group.clone(),
                 topics: None,
             }],
+            ottla_wants_given_up,
         };
         let call = self.ask_about(group, deadline, request, |r| {
             let group = r.groups.first()?;
@@ -146,20 +193,15 @@ impl<E: Env> Admin<E> {
             let mut errors = partitions.map(|it| (it.error_code, &it.error_message));
             (errors.find(|(code, _)| *code != 0)).or(Some((group.error_code, &group.error_message)))
         });
-        let mut offsets = BTreeMap::new();
+        let mut all = Vec::new();
         for topic in call.await?.groups.into_iter().flat_map(|it| it.topics) {
-            for it in topic.partitions {
-                let offset = ShareOffset {
-                    start: (it.start_offset >= 0).then_some(Offset(it.start_offset)),
-                    lag: (it.lag >= 0).then_some(it.lag),
-                };
-                offsets.insert(
-                    TopicPartition::new(topic.topic_name.detached(), it.partition_index),
-                    offset,
-                );
-            }
+            let name = topic.topic_name.detached();
+            let partitions = topic.partitions.into_iter();
+            all.extend(
+                partitions.map(|it| (TopicPartition::new(name.clone(), it.partition_index), it)),
+            );
         }
-        Ok(offsets)
+        Ok(all)
     }
 
     /// Makes a share group without members start anew at these offsets. Creates the group if it does

@@ -91,6 +91,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
             .collect();
         let mut tally = Tally::quiet();
         let (rows, mut warnings) = share::in_flight(call.admin, &id, &begun, &mut tally).await?;
+        warnings.extend(share::recent_losses(&group.given_up));
         warnings.extend(tally.result().err().map(|it| it.message));
         (answer["in_flight"], answer["warnings"]) = (json!(rows), json!(warnings));
     }

@@ -14,6 +14,7 @@ mod node;
 mod otlp;
 mod partitions;
 mod process;
+mod queues;
 mod quorum;
 mod schemas;
 
@@ -105,6 +106,7 @@ impl Metrics {
         if has_names {
             partitions::write_each(&mut text, sample, &partitions);
             groups::write(&mut text, &sample.groups, sample.groups_omitted);
+            queues::write(&mut text, &sample.given_up);
             client_state::write_holders(&mut text, &sample.client_state);
             clients::write(&mut text, &sample.pushes);
         } else {

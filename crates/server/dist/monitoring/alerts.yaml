@@ -210,6 +210,12 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}."
           description: "Run `ottla group describe`. Delete the group if nobody uses it."
+      - alert: QueueGivesUpTasks
+        expr: time() - max by (job, consumergroup, topic) (ottla_share_given_up_timestamp_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.consumergroup }} has given up tasks of {{ $labels.topic }} within the last hour."
+          description: "`ottla group share describe` shows how many, and why."
       - alert: ListenerOpenWithoutAuthentication
         expr: ottla_listener_open_without_authentication == 1
         labels: {severity: warning}

@@ -1,5 +1,6 @@
 //! Queues from the command line: `ottla consume --share-group` and `ottla topic redrive`.
 
+mod losses;
 mod redrive;
 mod worker;
 
