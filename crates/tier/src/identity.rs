@@ -183,11 +183,11 @@ impl Bucket {
                 }
             }
         };
-        // Before the first heartbeat any object counts. A foreign file is an operator's consent.
-        let mut cursor = Some(None);
+        // Before the first heartbeat, any of the cluster's objects counts.
+        let mut cursor = (!has_beaten).then_some(None);
         while let Some(page) = self.list_page(&folder, &mut cursor).await? {
-            if !page.is_empty() {
-                return Ok(!has_beaten || page.iter().any(|it| Key::parse(&it.key).is_none()));
+            if page.iter().any(|it| Key::parse(&it.key).is_some()) {
+                return Ok(true);
             }
         }
         Ok(false)

@@ -16,7 +16,7 @@ use metadata::Image;
 use metadata::custody::Doubt;
 use types::Uuid;
 
-use crate::key;
+use crate::key::{self, Key};
 
 const IS_ABSENT: &str =
     "the folder of the bucket is missing or empty, although this cluster has written to it";
@@ -61,10 +61,15 @@ impl Mounted {
         let Some(space) = self.space() else {
             return Ok(());
         };
-        match self.store.list(&prefix(space), None).await?.objects[..] {
-            [] => Err(ObjectError::new(ErrorKind::OutcomeUnknown, IS_ABSENT).with_remedy(REMEDY)),
-            _ => Ok(()),
+        let (prefix, mut cursor) = (prefix(space), Some(None::<String>));
+        while let Some(page) = cursor {
+            let page = self.store.list(&prefix, page.as_deref()).await?;
+            if has_own_key(&page) {
+                return Ok(());
+            }
+            cursor = page.next.map(Some);
         }
+        Err(ObjectError::new(ErrorKind::OutcomeUnknown, IS_ABSENT).with_remedy(REMEDY))
     }
 }
 
@@ -97,7 +102,7 @@ impl ObjectStore for Mounted {
             // With these two listings, a node finds out whose store this is.
             let is_probe =
                 |it| [key::heartbeats_of(it), key::snapshots_of(it)].contains(&prefix.to_owned());
-            if listed.objects.is_empty() && !self.space().is_some_and(is_probe) {
+            if !has_own_key(&listed) && !self.space().is_some_and(is_probe) {
                 self.check().await?;
             }
             Ok(listed)
@@ -117,6 +122,11 @@ impl fmt::Debug for Mounted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.store.fmt(f)
     }
+}
+
+/// A foreign key can also be in the folder on which the disk is mounted.
+fn has_own_key(page: &Page) -> bool {
+    page.objects.iter().any(|it| Key::parse(&it.key).is_some())
 }
 
 pub(crate) fn is_absent(error: &ObjectError) -> bool {
