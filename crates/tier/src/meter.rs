@@ -27,6 +27,8 @@ pub struct Readings {
     pub deleted_objects: u64,
     /// An object that the last sweep could not delete because it is locked, and the store's reason.
     pub locked: Option<(String, String)>,
+    /// As the active controller, the node hears a cluster that was restored from this one.
+    pub has_heir: bool,
 }
 
 /// The requests of one kind.
@@ -73,6 +75,10 @@ impl Meter {
 
     pub(crate) fn note_locked(&self, locked: Option<(String, String)>) {
         self.lock().locked = locked;
+    }
+
+    pub(crate) fn note_heir(&self, has_heir: bool) {
+        self.lock().has_heir = has_heir;
     }
 
     /// How many uploads the store has taken.

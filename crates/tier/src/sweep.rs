@@ -6,7 +6,8 @@
 //! needs. The metadata protect the records even if somebody has put a wrong snapshot there.
 //!
 //! That holds within one history of the metadata. So **each deletion also needs a fresh [`Clearance`],** the
-//! proof that no other history uses the space.
+//! proof that no other history uses the space. While a cluster that was restored from this one leaves heartbeats
+//! here, all objects with records stay.
 //!
 //! Clocks only decide how long snapshots are kept.
 
@@ -184,6 +185,7 @@ impl<E: Env> Sweep<'_, E> {
                 let mut garbage = Vec::new();
                 for object in page {
                     let is_garbage = match Key::parse(&object.key) {
+                        Some(Key::Object(_) | Key::Shared(_)) if self.clearance.has_heir => false,
                         Some(Key::Object(key)) => {
                             judges[first].is_garbage(key).await && judges[1].is_garbage(key).await
                         }
@@ -258,7 +260,10 @@ impl<E: Env> Sweep<'_, E> {
                 None => self.keeper.clearance().await?,
                 renewed => renewed,
             };
-            match renewed.filter(|it| it.adopts || !self.clearance.adopts) {
+            let Clearance {
+                adopts, has_heir, ..
+            } = self.clearance;
+            match renewed.filter(|it| (it.adopts || !adopts) && (has_heir || !it.has_heir)) {
                 Some(renewed) => self.clearance.at = renewed.at,
                 None => return Ok(false),
             }

@@ -33,6 +33,9 @@ pub struct BucketStatus {
     /// An object that the last sweep of this node could not delete because it is locked, and the store's reason.
     #[serde(default)]
     pub locked_object: Option<(String, String)>,
+    /// This node is the active controller, and keeps the objects of deleted records for a restored cluster.
+    #[serde(default)]
+    pub has_heir: bool,
     /// How often an operator has asked for a flush, and after how many of those the metadata were uploaded.
     #[serde(default)]
     pub flushes: (i64, i64),
@@ -69,6 +72,7 @@ pub(super) fn status<E: Env>(context: &Context<E>) -> Option<BucketStatus> {
     Some(BucketStatus {
         doubts: (doubts.map(|(space, it)| (folder_of(*space), it.name().to_owned()))).collect(),
         locked_object: readings.locked,
+        has_heir: readings.has_heir,
         flushes: (custody.flushes_asked, custody.flushes_done),
         url: url.cloned().unwrap_or_default(),
         requests: requests.collect(),

@@ -62,6 +62,11 @@ pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> R
             _ => checks.fail(CHECK, what, doubt.next()),
         }
     }
+    if all.values().any(|it| it.has_heir) {
+        let what = "a cluster that was restored from this one reads its objects, so those of deleted records stay in the bucket";
+        let next = "stop the cluster that is not to go on; if that is the restored one, sweeps go on after five heartbeats";
+        checks.warn(CHECK, what, next);
+    }
     check_replicas(admin, &topics, checks).await;
     for (id, status) in &all {
         if status.url.trim_end_matches('/') != first.url.trim_end_matches('/') {

@@ -24,6 +24,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Nothing if you stopped it. Otherwise `ottla cluster health` says what to do.";
     "bucket_failed" "A request to the bucket has failed. New records of tiered topics stay on the disks, and consumers of old ones wait."
         "Do what the error says. `ottla doctor cluster` shows whether it still fails.";
+    "bucket_has_heir" "A cluster that was restored from this one still runs, and reads its objects. So the objects of deleted records stay in the bucket."
+        "End the drill, or stop this cluster if the restored one has replaced it. Sweeps go on five heartbeats after the restored cluster stops.";
     "bucket_in_doubt" "Another cluster has written to this one's part of the bucket, or has adopted it. Nothing is deleted there."
         "Stop the cluster that is not to go on. Then do what the message says.";
     "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."

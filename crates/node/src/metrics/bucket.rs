@@ -34,6 +34,8 @@ pub(super) fn write(text: &mut Text, bucket: &BucketStatus) {
     (text.gauge("ottla_objects_doubts", help)).set(doubts.count());
     let help = "1 if the last sweep of this node has met a locked object.";
     (text.gauge("ottla_objects_locked", help)).set(u8::from(bucket.locked_object.is_some()));
+    let help = "1 on the active controller while the objects of deleted records stay for a cluster that was restored from this one.";
+    (text.gauge("ottla_objects_heir", help)).set(u8::from(bucket.has_heir));
     let diskless = &bucket.diskless;
     let help = "Memory for batches of diskless topics that wait for their upload.";
     (text.gauge("ottla_diskless_buffer_bytes", help)).set(diskless.buffer_bytes);

@@ -22,6 +22,7 @@ use flow::reminder::Reminder;
 use flow::wait::{pause, within};
 use metadata::Image;
 use metadata::custody::{Doubt, Note};
+use metadata::names::SCHEMAS_TOPIC;
 use types::{Mono, Uuid, sometimes};
 
 use super::Keeper;
@@ -56,7 +57,7 @@ impl<E: Env> Keeper<E> {
 
     pub(super) async fn beat_often(&self) {
         let (mut warning, mut reminder) = (<Reminder>::default(), <Reminder>::default());
-        let mut last = None;
+        let (mut last, mut heir_warning) = (None, <Reminder>::default());
         loop {
             let image = self.await_round(last).await;
             let (began, result) = (self.env.clock().mono(), self.round().await);
@@ -72,6 +73,12 @@ impl<E: Env> Keeper<E> {
                     }
                     pause(&self.env, interval_ms.min(CHECK_MS)).await;
                 }
+            }
+            if self.bucket.meter.readings().has_heir && heir_warning.rings(self.env.clock().mono())
+            {
+                tracing::warn!(target: LOGGER, event = "bucket_has_heir",
+                    "a cluster that was restored from this one reads its objects, so those of deleted records stay in \
+                     the bucket: stop one of the two clusters");
             }
             let mut doubts = self.image().unwrap_or(image).custody().doubts;
             doubts.retain(|_, it| *it != Doubt::Claimed);
@@ -98,6 +105,8 @@ impl<E: Env> Keeper<E> {
                     return image;
                 }
                 wait_ms = wait_ms.min(due.since(now).as_millis() as i64 + 1);
+            } else {
+                self.bucket.meter.note_heir(false);
             }
             within(&self.env, wait_ms, self.controller.changed()).await;
         }
@@ -215,7 +224,7 @@ impl<E: Env> Keeper<E> {
         Ok(())
     }
 
-    /// Shows other restored clusters that this one needs the earlier spaces.
+    /// Shows the origin and other restored clusters that this one needs the earlier spaces.
     async fn beat_as_heir(&self, image: &Image, key: HeartbeatKey) -> Result<(), TierError> {
         let spaces = image.spaces().expect("the cluster has a space");
         for (space, via) in earlier_spaces(spaces) {
@@ -285,14 +294,22 @@ impl<E: Env> Keeper<E> {
     }
 }
 
-/// When it changes, a round is due at once: a new controller, a request for a flush, or a claim.
-type Occasion = (types::LeaderEpoch, i64, bool);
+/// When it changes, a round is due at once: a new controller, a request for a flush, a claim, or other topics that
+/// a restore needs at once.
+type Occasion = (types::LeaderEpoch, i64, bool, u64);
 
 fn occasion(image: &Image) -> Occasion {
     let is_claimed = image.doubt() == Some(Doubt::Claimed);
+    // The bucket has their records within a second, and a restore must know where those belong.
+    let topics = (image.topics()).filter(|it| it.config.is_diskless() || it.name == SCHEMAS_TOPIC);
+    let digest = topics.fold(0_u64, |sum, topic| {
+        let id = u128::from_be_bytes(topic.id.0) as u64 | 1;
+        sum.wrapping_add(id.wrapping_mul(topic.partitions.len() as u64))
+    });
     (
         image.position().1,
         image.custody().flushes_asked,
         is_claimed,
+        digest,
     )
 }

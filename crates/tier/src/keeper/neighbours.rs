@@ -2,7 +2,7 @@
 //!
 //! A *neighbour* is a cluster whose objects a sweep of this one would take for garbage: a copy of the disks in
 //! the own space, or the origin or another restored cluster in an earlier one. A cluster that was restored from
-//! this one is none, so a drill holds nothing back.
+//! this one is an *heir*. It raises no doubt, but it reads this one's records, so these stay until it is silent.
 //!
 //! A listing counts only if it has this controller's last heartbeat, because it can be stale. Silence counts
 //! only while listings succeed, because a neighbour cannot write during an outage either.
@@ -35,6 +35,7 @@ pub(super) struct Term {
     pub written: BTreeMap<Uuid, HeartbeatKey>,
     pub own: Silence,
     pub earlier: Silence,
+    pub heirs: Silence,
 }
 
 #[derive(Default)]
@@ -70,6 +71,8 @@ pub(crate) struct Clearance {
     pub snapshots: Vec<SnapshotKey>,
     /// It covers the earlier spaces, too, and they have their markers.
     pub adopts: bool,
+    /// A restored cluster may still run, so no object with records may go.
+    pub has_heir: bool,
 }
 
 impl<E: Env> Keeper<E> {
@@ -86,9 +89,12 @@ impl<E: Env> Keeper<E> {
         let is_clear = is_silent && image.doubt().is_none() && !own.has_other_history(&image);
         let is_clear = (is_clear && !own.has_marker()) || mutant!("OBJ-sweeps-without-proof");
         let is_adopted = are_silent && earlier.iter().all(Look::has_own_marker);
+        let interval_ms = image.broker_config().objects.snapshot_interval_ms;
         Ok(is_clear.then(|| Clearance {
             at,
             adopts: is_adopted || (image.adopts_objects() && mutant!("OBJ-adopts-at-once")),
+            has_heir: own.heirs().next().is_some()
+                && !self.term(&image).heirs.is_whole(interval_ms),
             snapshots: own.snapshots,
             image,
         }))
@@ -122,6 +128,11 @@ impl<E: Env> Keeper<E> {
         let (custody, now) = (image.custody(), self.env.clock().mono());
         let interval_ms = image.broker_config().objects.snapshot_interval_ms;
         let mut term = self.term(image);
+        if own.is_fresh {
+            let has_news = term.heirs.take(own.heirs());
+            term.heirs.count(has_news, now, interval_ms);
+            self.bucket.meter.note_heir(term.heirs.shows_life());
+        }
         term.own.begin_anew_unless(image.doubt());
         let is_silent = (term.own).hear(std::slice::from_ref(own), &custody, now, interval_ms);
         let is_in_use = custody.doubts.values().any(|it| *it == Doubt::InUse);
@@ -160,10 +171,7 @@ impl Silence {
         }
         let mut has_news = false;
         for look in looks {
-            for it in look.foreign_heartbeats(custody) {
-                has_news |= raise(&mut self.newest, (it.space, it.nonce), it.end);
-                self.interval_ms = self.interval_ms.max(it.interval_ms);
-            }
+            has_news |= self.take(look.foreign_heartbeats(custody));
             let snapshots = Vec::from_iter(look.foreign_snapshots(custody));
             for it in &snapshots {
                 has_news |= raise(
@@ -181,6 +189,21 @@ impl Silence {
                 self.interval_ms = self.interval_ms.max(ms.min(GUESSED_INTERVAL_MS_MAX));
             }
         }
+        self.count(has_news, now, interval_ms)
+    }
+
+    /// Returns whether one of them is new.
+    fn take<'a>(&mut self, heartbeats: impl Iterator<Item = &'a HeartbeatKey>) -> bool {
+        let mut has_news = false;
+        for it in heartbeats {
+            has_news |= raise(&mut self.newest, (it.space, it.nonce), it.end);
+            self.interval_ms = self.interval_ms.max(it.interval_ms);
+        }
+        has_news
+    }
+
+    /// Counts the time since the last look. Returns whether the silence is whole.
+    fn count(&mut self, has_news: bool, now: Mono, interval_ms: i64) -> bool {
         match self.last_look.replace(now) {
             None => {}
             Some(_) if has_news => (self.silent_ms, self.signs) = (0, self.signs + 1),
@@ -189,12 +212,15 @@ impl Silence {
                 self.silent_ms += ms.min(interval_ms.saturating_add(interval_ms / 2));
             }
         }
-        let needed_ms = SILENT_INTERVALS.saturating_mul(interval_ms.max(self.interval_ms));
-        let is_silent = self.silent_ms >= needed_ms;
+        let is_silent = self.is_whole(interval_ms);
         if is_silent {
             self.signs = 0;
         }
         is_silent
+    }
+
+    fn is_whole(&self, interval_ms: i64) -> bool {
+        self.silent_ms >= SILENT_INTERVALS.saturating_mul(interval_ms.max(self.interval_ms))
     }
 }
 
@@ -219,6 +245,11 @@ impl Look {
             true => self.has_marker_via(it.via),
             false => it.via != self.via,
         })
+    }
+
+    /// In the own space: the heartbeats of the clusters that were restored from this one.
+    fn heirs(&self) -> impl Iterator<Item = &HeartbeatKey> {
+        self.heartbeats.iter().filter(|it| it.via != self.space)
     }
 
     /// In the own space, they include those of controllers of an older version.

@@ -194,14 +194,29 @@ fn disks_that_were_rolled_back_sweep_nothing() {
 }
 
 #[test]
-fn a_drill_holds_nothing_back() {
+fn a_drill_keeps_the_objects_of_its_origin_until_it_ends() {
     let (mut site, log) = (Site::new(), Log::new());
     site.start(&log);
-    site.wait(3);
+    site.wait(10);
     let drill = log.restored(false);
-    site.start(&drill);
-    assert!(site.sweeps());
+    let node = site.start(&drill);
+    site.wait(1);
+    assert!(!site.sweeps());
     assert_eq!((log.doubts(), drill.doubts()), (vec![], vec![]));
+    site.world.kill(node);
+    assert!(site.sweeps());
+}
+
+#[test]
+fn an_origin_that_returns_keeps_the_objects_for_its_heir() {
+    let (mut site, log) = (Site::new(), Log::new());
+    let origin = site.start(&log);
+    site.wait(3);
+    site.world.kill(origin);
+    site.start(&log.restored(false));
+    site.wait(30);
+    site.start(&log);
+    assert!(!site.sweeps());
 }
 
 #[test]
@@ -319,6 +334,9 @@ fn nothing_is_uploaded_to_a_bucket_without_the_clusters_objects() {
     };
     assert!(matches!(put(&mut site), Err(TierError::Unconfirmed { .. })));
     assert!(site.store.objects().is_empty());
+    let foreign = format!("{}notes.txt", ottla_tier::key::folder_of(SPACE));
+    site.store.insert(&foreign, Bytes::new());
+    assert!(matches!(put(&mut site), Err(TierError::Unconfirmed { .. })));
     let kind = Kind::Manifest;
     let key = ObjectKey {
         partition,
