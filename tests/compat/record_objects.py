@@ -18,6 +18,7 @@ log.retention.ms=-1
 offsets.retention.minutes=2147483647
 offsets.topic.num.partitions=1
 transaction.state.log.num.partitions=1
+share.coordinator.state.topic.num.partitions=1
 ottla.disk.reserve.bytes=0
 ottla.disk.journal.bytes=16777216
 ottla.http.listener=127.0.0.1:0
@@ -54,6 +55,7 @@ def record(folder: Path, address: str) -> list[Any]:
             run(f"produce {target} {options}", "".join(f"{target} {options} {number}\n" for number in range(5)))
     run("topic trim orders -p 1 --before 3 --yes")
     run("group seek billing --to 4 --topic orders --yes")
+    run("group share seek workers --to 2 --topic unmerged --yes")
     for rows in "a,1\nb,1\nc,1\n", "a,2\nb,\n", "d,1\n":
         run(r"produce table -Z -f %k,%v\n", rows)
         await_chunks("table")

@@ -87,6 +87,11 @@ fn a_bucket_with_heartbeats_and_labels_opens() {
 }
 
 #[test]
+fn a_bucket_with_receipts_opens() {
+    opens_whole("objects-1-receipts/one-killed");
+}
+
+#[test]
 fn logs_with_ages_and_epoch_notes_after_a_clean_stop() {
     opens_whole("log-ages/one-stopped");
 }
@@ -108,9 +113,10 @@ fn a_link_opens_after_a_kill() {
 
 #[test]
 fn a_bucket_alone_is_restored() {
-    ["objects-1", "9d595287", "objects-1-labels"]
-        .into_iter()
-        .for_each(is_restored);
+    for name in ["objects-1", "9d595287", "objects-1-labels"] {
+        is_restored(name, false);
+    }
+    is_restored("objects-1-receipts", true);
 }
 
 #[test]
@@ -146,7 +152,7 @@ fn files_in(dir: &Path, extension: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-fn is_restored(name: &str) {
+fn is_restored(name: &str, has_receipts: bool) {
     let (dir, expected) = unpack(&format!("{name}/one-killed"));
     fs::remove_dir_all(dir.join("data")).unwrap();
     let url = format!("file://{}", dir.join("bucket").display());
@@ -159,13 +165,17 @@ fn is_restored(name: &str) {
     let restored = run(&["objects", "restore", &url, "--data", &data]);
     assert!(restored.stderr.contains(&damaged), "{}", restored.stderr);
     restored.expect(0);
+    if !has_receipts {
+        let unproven = fs::read_to_string(dir.join("data/unproven-without-topic.jsonl")).unwrap();
+        assert_eq!(unproven.matches("unmerged").count(), 15);
+    }
     let node = start(dir);
-    let merged = expected
-        .iter()
-        .filter(|it| !it.command.contains("unmerged"));
-    merged.for_each(|it| await_rows(&node, it));
+    let proven = (expected.iter()).filter(|it| has_receipts || !it.command.contains("unmerged"));
+    proven.for_each(|it| await_rows(&node, it));
     let groups = node.ask(&["objects", "restore-groups", &url, "--output", "json"]);
-    assert_eq!(groups.json()[0]["restored"], 2);
+    let groups = groups.json();
+    assert_eq!(groups[0]["restored"], 2);
+    assert_eq!(groups[1]["group"] == "workers", has_receipts);
 }
 
 #[cfg(feature = "simulator")]

@@ -113,6 +113,13 @@ impl Custody {
         self.writers.contains_key(&nonce)
     }
 
+    /// The nonce and the end of the last heartbeat that this history has announced.
+    #[must_use]
+    pub fn newest_heartbeat(&self) -> Option<(u64, NextOffset)> {
+        let heartbeats = self.writers.iter().map(|(nonce, end)| (*nonce, *end));
+        heartbeats.max_by_key(|(_, end)| *end)
+    }
+
     pub fn take(&mut self, note: Note) {
         match note {
             Note::Heartbeat {

@@ -142,6 +142,12 @@ impl<W> Gate<W> {
         Ok(())
     }
 
+    /// Whether no write waits.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// Removes all writes, because the replica ends.
     pub fn close(&mut self) -> impl Iterator<Item = W> + use<W> {
         std::mem::take(&mut self.waiting)

@@ -19,6 +19,7 @@ mod flight;
 mod habits;
 mod http;
 mod names;
+mod objects;
 mod offline;
 mod program;
 mod queues;

@@ -73,6 +73,7 @@ pub use self::read::waiting::News;
 pub use self::replicate::{Replication, ReplicationConfig, send_isr_changes};
 pub use self::task::Shard;
 pub use self::task::sample::{LogSample, ReplicaSample, TierSample};
+pub use self::tiers::receipts::Standing;
 pub use self::tiers::repair::{Repair, RepairError, Unreadable};
 pub use self::tiers::replica::Backlog;
 pub use self::tiers::{Tiers, UploadStatus, Uploads};

@@ -65,6 +65,8 @@ pub enum ShardMessage<D: env::Disk> {
     Sample(oneshot::Sender<Vec<(TopicPartition, ReplicaSample)>>),
     /// What the leaders of tiered partitions have that the bucket lacks.
     Backlogs(oneshot::Sender<Vec<crate::Backlog>>),
+    /// How far the logs of tiered partitions are, for a receipt.
+    Standings(oneshot::Sender<Vec<crate::Standing>>),
     /// The leader epoch and the offsets that consumers of committed records can read, if the node leads it.
     StableOffsets(
         TopicPartition,

@@ -1,5 +1,5 @@
 //! What a restore needs beside the metadata and the chunks: the defaults of topics, which can come from the files
-//! of the brokers, and the schemas of the registry, whose topic is local. Brokers upload each when it changes.
+//! of the brokers, and the schemas of the registry, which must not wait for a chunk. Brokers upload each when it changes.
 
 use std::collections::BTreeMap;
 

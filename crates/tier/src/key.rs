@@ -74,7 +74,7 @@ pub struct SnapshotKey {
     pub nonce: u64,
 }
 
-/// The committed offsets of the groups of one node.
+/// The positions of the groups and the logs of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetsKey {
     pub space: Uuid,
@@ -150,6 +150,12 @@ pub fn folder_of(space: Uuid) -> String {
 #[must_use]
 pub fn snapshots_of(space: Uuid) -> String {
     format!("{}snapshots/", folder_of(space))
+}
+
+/// The folder with the shared objects of a space.
+#[must_use]
+pub fn shared_of(space: Uuid) -> String {
+    format!("{}shared/", folder_of(space))
 }
 
 /// The folder with the offsets of groups.
@@ -294,7 +300,7 @@ impl fmt::Display for ObjectKey {
             nonce,
         } = self.id;
         let folder = match self.kind {
-            Kind::Shared => format!("{}shared/", folder_of(space)),
+            Kind::Shared => shared_of(space),
             _ => objects_of(space, self.partition),
         };
         let extension = self.kind.extension();

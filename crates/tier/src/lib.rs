@@ -10,7 +10,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`key`] | the names of objects |
-//! | [`mod@format`] | the bytes of chunks, manifests, pages and metadata snapshots |
+//! | [`mod@format`] | the bytes of chunks, manifests, pages, trailers and metadata snapshots |
 //! | `bucket`, `hedge`, [`meter`] | checked reads and writes, their second tries, and the counts of their requests |
 //! | `identity`, `mounted` | whether a store is the cluster's bucket, and whether its folder is there |
 //! | `read` | the cache, reads by offset, searches by time, and retention |
@@ -20,7 +20,7 @@
 //! | [`sweep`] | deletes the objects that nothing needs |
 //! | [`rewrite`] | turns chunks into one, for compaction and merges |
 //! | [`rebuild`], [`alarms`] | substitutes for lost objects, and the end of their alarms |
-//! | [`restore`], [`copies`], [`offsets`] | a new cluster's metadata, its defaults and schemas, and the offsets of its groups |
+//! | [`restore`], [`copies`], [`offsets`] | a new cluster's metadata and logs, its defaults and schemas, and the positions of its groups |
 
 pub mod key;
 

@@ -1,8 +1,8 @@
 //! Shared objects: the new batches of many diskless partitions (docs/internals/diskless.md).
 //!
-//! Such an object is only batches, sorted by partition. Their base offsets count them from 0, so that each
-//! block of the object has the form of a block of a chunk. It needs no index, because each pointer has the
-//! range and the checksum of its block.
+//! Such an object has batches, sorted by partition, and a [`Trailer`] for a restore. Their base offsets count them
+//! from 0, so that each block of the object has the form of a block of a chunk. Reads need no index, because each
+//! pointer has the range and the checksum of its block.
 //!
 //! A block is what a reader downloads. Small partitions share one, which saves requests when they are merged.
 
@@ -17,6 +17,7 @@ use records::{Batch, Batches, Validated, crc32c};
 use types::{Offset, TopicPartition, knob, mutant, sometimes};
 
 use crate::format::Block;
+use crate::format::trailer::Trailer;
 use crate::{Cache, Lookup, Miss, Part, TierError, Waiter};
 
 /// From this size on, the next partition begins a new block.
@@ -39,8 +40,13 @@ pub struct SharedObject {
 impl SharedObject {
     /// `batches` are sorted by partition, and have less than 4 GiB.
     #[must_use]
-    pub fn new(id: ObjectId, batches: &[(TopicPartition, &Validated)]) -> SharedObject {
-        let mut bytes = Vec::with_capacity(batches.iter().map(|it| it.1.bytes.len()).sum());
+    pub fn new(
+        id: ObjectId,
+        batches: &[(TopicPartition, &Validated)],
+        trailer: &Trailer,
+    ) -> SharedObject {
+        let (trailer, sizes) = (trailer.encode(), batches.iter().map(|it| it.1.bytes.len()));
+        let mut bytes = Vec::with_capacity(sizes.sum::<usize>() + trailer.len());
         let (mut locations, mut offset) = (Vec::with_capacity(batches.len()), Offset(0));
         let mut rest = batches;
         while !rest.is_empty() {
@@ -65,6 +71,7 @@ impl SharedObject {
             }));
             rest = later;
         }
+        bytes.extend_from_slice(&trailer);
         let bytes = bytes.into();
         SharedObject { bytes, locations }
     }

@@ -390,6 +390,7 @@ impl Inner {
         });
         if self.knows_heads() {
             self.check_pointers(&mut tiers, &objects);
+            self.check_tails(&tiers, &objects);
             let restored = tiers.restored(&objects, &image).transpose();
             self.judge.check("O7", restored.is_ok(), || {
                 restored.clone().err().unwrap_or_default()

@@ -322,7 +322,7 @@ pub const INVARIANTS: &[Invariant] = &[
     invariant("O6", "bucket-revives-no-key",
         "The newest record of a key in the bucket is never older than an acknowledged update that the bucket covers."),
     invariant("O7", "snapshot-is-a-prefix",
-        "The bucket has each object that its newest snapshot of the metadata names, so a restore gives a prefix of each partition."),
+        "The bucket has each object that its newest snapshot of the metadata names, so a restore gives a prefix of each partition. Receipts extend that prefix only by committed batches, and each committed diskless batch is in it or goes to a file."),
     invariant("O8", "bucket-catches-up",
         "Without faults, all committed records of tiered partitions are uploaded, and all objects that nothing needs are deleted."),
     invariant("O9", "deleting-needs-proof",

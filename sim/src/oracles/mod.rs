@@ -43,6 +43,7 @@ pub mod reads;
 pub mod refusals;
 pub mod replay;
 pub mod replicas;
+mod restore;
 pub(crate) mod retained;
 mod starts;
 pub mod table;

@@ -364,10 +364,18 @@ impl<E: Env> Monitor<E> {
 
 /// The answer of each coordinator.
 pub(crate) async fn groups<E: Env>(context: &Context<E>) -> Vec<Option<GroupSamples>> {
+    groups_up_to(context, IDLE_GROUPS_MAX).await
+}
+
+/// The same with about `idle_max` groups without members.
+pub(crate) async fn groups_up_to<E: Env>(
+    context: &Context<E>,
+    idle_max: usize,
+) -> Vec<Option<GroupSamples>> {
     let env = &context.env;
     let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
     let partitions = context.coordinators.led_partitions(OFFSETS_TOPIC);
-    let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
+    let idle_max = idle_max.div_ceil(partitions.len().max(1));
     for partition in partitions {
         let request = SampleGroups { idle_max };
         let asking = context

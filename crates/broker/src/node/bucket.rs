@@ -4,26 +4,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Entropy, Env, ObjectStore, race, watch};
+use env::{Env, ObjectStore, race, watch};
 use flow::wait::{pause, within};
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::custody::{Doubt, Note};
-use rand_core::Rng;
 use shard::{Buffer, Tiers, Uploads};
-use tier::format::offsets::{self, GroupOffset};
 use tier::keeper::{Controller, Keeper};
-use tier::key::OffsetsKey;
 use tier::{Bucket, Cache, Downloads};
-use types::Wall;
 
+use super::positions;
 use super::tasks::Tasks;
 use crate::cluster::ClusterView;
 use crate::config::{BrokerConfig, Roles};
 use crate::context::Context;
 
-/// The shortest time between two uploads of offsets.
-const OFFSETS_MS_MIN: i64 = 500;
 /// A stop gives the last records one in so many parts of its time, and the last metadata a quarter of that.
 const STOP_PARTS: i64 = 5;
 /// How often it looks whether those uploads can still succeed.
@@ -98,7 +93,7 @@ impl BucketTasks {
         });
         tasks.spawn(
             "bucket-offsets",
-            upload_offsets(context.clone(), self.tiers.cache.bucket.clone()),
+            positions::upload_often(context.clone(), self.tiers.cache.bucket.clone()),
         );
         let (node, tiers) = (context.clone(), self.tiers.clone());
         tasks.spawn("bucket-buffer", async move {
@@ -202,9 +197,11 @@ pub(super) async fn upload_last<E: Env>(
         }
     };
     if context.config.cluster.roles != Roles::Controller {
-        let flushed = within(env, limit_ms, race(is_hopeless(), tiers.flush())).await;
+        let positions = Box::pin(positions::upload(context, &tiers.cache.bucket));
+        let flush = futures_util::future::join(tiers.flush(), positions);
+        let flushed = within(env, limit_ms, race(is_hopeless(), flush)).await;
         let lag_bytes = tiers.status().lag_bytes;
-        if !matches!(flushed, Some(env::Either::Second(()))) && lag_bytes > 0 {
+        if !matches!(flushed, Some(env::Either::Second(_))) && lag_bytes > 0 {
             tracing::warn!(
                 event = "upload_unfinished",
                 lag_bytes,
@@ -218,49 +215,4 @@ pub(super) async fn upload_last<E: Env>(
         race(is_hopeless(), keeper.upload_metadata()),
     )
     .await;
-}
-
-/// Uploads the offsets that this node's groups have committed for tiered topics, for a restore.
-async fn upload_offsets<E: Env>(context: Arc<Context<E>>, bucket: Arc<Bucket>) {
-    let (env, mut random) = (&context.env, context.env.entropy().stream("offsets", 0));
-    loop {
-        let interval_ms = context.image().broker_config().objects.snapshot_interval_ms;
-        pause(env, interval_ms.max(OFFSETS_MS_MIN)).await;
-        let is_hidden = context.image().doubt().is_some_and(Doubt::hides_history);
-        let Some(space) = context
-            .image()
-            .spaces()
-            .map(|it| it.own)
-            .filter(|_| !is_hidden)
-        else {
-            continue;
-        };
-        let samples = crate::monitor::groups(&context).await;
-        let (image, mut all) = (context.image(), Vec::new());
-        for group in samples.into_iter().flatten().flat_map(|it| it.groups) {
-            for (topic, partitions) in group.offsets {
-                let Some(topic) = image.topic(&topic).filter(|it| it.config.tiering.is_some())
-                else {
-                    continue;
-                };
-                all.extend(partitions.into_iter().map(|(index, offset)| GroupOffset {
-                    group: group.group_id.clone(),
-                    partition: topic.id_of(index),
-                    offset,
-                }));
-            }
-        }
-        let upload_ms = tier::offsets::upload_ms(&image.broker_config().objects);
-        drop(image);
-        let key = OffsetsKey {
-            space,
-            valid_from: Wall(env.clock().wall().0.saturating_add(upload_ms)),
-            node: context.config.node_id,
-            nonce: random.next_u64(),
-        };
-        if !all.is_empty() {
-            // The meter shows a failure, and the next upload replaces this one.
-            let _ = bucket.put(&key, offsets::encode(&all)).await;
-        }
-    }
 }

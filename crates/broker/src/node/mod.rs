@@ -7,6 +7,7 @@ mod bucket;
 mod clock_watch;
 mod disk_watch;
 pub(crate) mod observer;
+mod positions;
 mod shards;
 mod start;
 mod tasks;

@@ -11,15 +11,16 @@ use clap::Args;
 use client::{Admin, CommittedOffset, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
-use types::Offset;
+use tier::offsets::GroupKind;
+use types::{ErrorCode, Offset};
 
 use super::{Location, failure, open};
 
-/// Give the consumer groups of a restored cluster their offsets from the bucket.
+/// Give the consumer groups and share groups of a restored cluster their positions from the bucket.
 ///
-/// Run it after `ottla objects restore` and the start of the node, and before the consumers. The offsets are one
+/// Run it after `ottla objects restore` and the start of the node, and before the consumers. The positions are one
 /// interval of uploads older than the metadata, so a group repeats the work whose results are lost, unless their upload
-/// was late or their topic is local. Offsets that a group already has stay.
+/// was late or their topic is local. Positions that a group already has stay.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -59,7 +60,7 @@ pub(super) fn run(args: &RestoreGroups, output: Output) -> Result<Exit> {
                 .any(|it| it.name == *name && Some(it.id) == id)
         };
         let saved = tier::offsets::for_restore(&bucket, key, &old).await;
-        let mut groups: BTreeMap<Str, BTreeMap<TopicPartition, Offset>> = BTreeMap::new();
+        let mut groups: BTreeMap<_, BTreeMap<TopicPartition, Offset>> = BTreeMap::new();
         for ((group, topic), offsets) in saved.map_err(failure)? {
             if !is_restored(&topic) {
                 let what = format!("topic {topic} of this cluster is not the one in the bucket");
@@ -71,8 +72,8 @@ pub(super) fn run(args: &RestoreGroups, output: Output) -> Result<Exit> {
             (groups.entry(group).or_default()).extend(offsets.into_iter().map(at));
         }
         let mut rows = Vec::new();
-        for (group, offsets) in groups {
-            match commit(admin, &group, offsets).await {
+        for ((group, kind), offsets) in groups {
+            match restore(admin, &group, kind, offsets).await {
                 Ok(row) => {
                     tally.done();
                     rows.push(row);
@@ -89,35 +90,66 @@ pub(super) fn run(args: &RestoreGroups, output: Output) -> Result<Exit> {
     Ok(tally.exit())
 }
 
-async fn commit(
+async fn restore(
     admin: &mut Admin<TokioEnv>,
     group: &Str,
+    kind: GroupKind,
     mut offsets: BTreeMap<TopicPartition, Offset>,
 ) -> client::Result<RestoredGroup> {
     let partitions = Vec::from_iter(offsets.keys().cloned());
-    for (at, present) in admin.group_offsets(group, Some(&partitions)).await? {
-        present?;
+    for at in with_position(admin, group, kind, &partitions).await? {
         offsets.remove(&at);
     }
-    // The old cluster can have gone on since the restore.
-    let latest = offsets.keys().map(|at| (at.clone(), OffsetSpec::Latest));
-    let ends = admin.list_offsets(latest.collect(), Isolation::ReadUncommitted);
-    let mut wanted = BTreeMap::new();
-    for (at, end) in ends.await {
+    // A position beyond the restored records lies in the gap, and skips no new record. A linked copy has no gap.
+    for spec in [OffsetSpec::Earliest, OffsetSpec::Latest] {
+        let asked = offsets.keys().map(|at| (at.clone(), spec)).collect();
+        for (at, found) in admin.list_offsets(asked, Isolation::ReadUncommitted).await {
+            let limit = found?.offset.unwrap_or_default();
+            offsets.entry(at).and_modify(|it| match spec {
+                OffsetSpec::Earliest => *it = limit.max(*it),
+                _ => *it = limit.min(*it),
+            });
+        }
+    }
+    let committed = |(at, offset): (&TopicPartition, &Offset)| {
         let committed = CommittedOffset {
-            offset: offsets[&at].min(end?.offset.unwrap_or(Offset(0))),
+            offset: *offset,
             leader_epoch: None,
             metadata: Str::new(),
         };
-        wanted.insert(at, committed);
-    }
-    if !wanted.is_empty() {
-        let results = admin.alter_group_offsets(group, &wanted).await?;
-        results.into_values().try_for_each(|it| it)?;
-    }
+        (at.clone(), committed)
+    };
+    let results = match kind {
+        _ if offsets.is_empty() => BTreeMap::new(),
+        GroupKind::Share => admin.alter_share_offsets(group, &offsets).await?,
+        GroupKind::Consumer => {
+            let wanted = offsets.iter().map(committed).collect();
+            admin.alter_group_offsets(group, &wanted).await?
+        }
+    };
+    results.into_values().try_for_each(|it| it)?;
     Ok(RestoredGroup {
         group: group.to_string(),
-        restored: wanted.len(),
-        kept: partitions.len() - wanted.len(),
+        restored: offsets.len(),
+        kept: partitions.len() - offsets.len(),
     })
+}
+
+/// The partitions in which the group already has a position.
+async fn with_position(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+    kind: GroupKind,
+    partitions: &[TopicPartition],
+) -> client::Result<Vec<TopicPartition>> {
+    if kind == GroupKind::Consumer {
+        let present = admin.group_offsets(group, Some(partitions)).await?;
+        return present.into_iter().map(|(at, it)| it.map(|_| at)).collect();
+    }
+    let present = match admin.share_offsets(group).await {
+        Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => BTreeMap::new(),
+        present => present?,
+    };
+    let started = present.into_iter().filter(|(_, it)| it.start.is_some());
+    Ok(started.map(|(at, _)| at).collect())
 }

@@ -3,16 +3,18 @@
 //! A handler leaves its batches here and goes on to the next request, so the requests of a connection wait
 //! together. It waits itself only for room, and for the earlier batches of a partition that now uses the disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use env::{Either, Env, race, watch};
+use env::{Either, Entropy, Env, race, watch};
 use flow::permit::FairSemaphore;
 use flow::wait::until;
 use metadata::{DisklessConfig, Image};
-use tokio::sync::Notify;
+use rand_core::Rng;
+use tier::format::trailer::{Receipt, Trailer};
+use tokio::sync::{Notify, oneshot};
 use types::{ErrorCode, Mono, TopicPartition, sometimes};
 
 use crate::Produce;
@@ -33,6 +35,18 @@ pub struct Buffer {
     passed: (watch::Sender<u64>, watch::Receiver<u64>),
     /// The node appends no pointer with a lower stamp.
     promised: AtomicI64,
+    /// A diskless partition that the node leads has committed records.
+    pub(crate) has_committed: Notify,
+    /// See [`Trailer::writer`].
+    writer: OnceLock<u64>,
+}
+
+/// The content of a shared object.
+pub(super) struct Load {
+    pub number: u64,
+    pub batches: Vec<Produce>,
+    /// With the way to tell that the bucket has it.
+    pub receipt: Option<(Receipt, oneshot::Sender<()>)>,
 }
 
 #[derive(Default)]
@@ -44,6 +58,10 @@ pub(super) struct State {
     begun: u64,
     /// For each partition with batches here, the number of the last object that has one.
     newest: BTreeMap<TopicPartition, u64>,
+    /// The partitions whose batches have left since the last receipt.
+    left: BTreeSet<TopicPartition>,
+    /// It goes with the next object.
+    receipt: Option<(Receipt, oneshot::Sender<()>)>,
     pub status: DisklessStatus,
 }
 
@@ -76,6 +94,8 @@ impl Buffer {
             has_grown: Notify::new(),
             passed: watch::channel(0),
             promised: AtomicI64::new(0),
+            has_committed: Notify::new(),
+            writer: OnceLock::new(),
         }
     }
 
@@ -168,11 +188,47 @@ impl Buffer {
         (!state.waiting.is_empty()).then(|| self.is_full(&state, config))
     }
 
-    /// The number of the next object, and its batches.
-    pub(super) fn take(&self) -> (u64, Vec<Produce>) {
+    /// The content of the next object.
+    pub(super) fn take(&self) -> Load {
         let mut state = self.lock();
         (state.begun, state.waiting_bytes) = (state.begun + 1, 0);
-        (state.begun, std::mem::take(&mut state.waiting))
+        Load {
+            number: state.begun,
+            batches: std::mem::take(&mut state.waiting),
+            receipt: state.receipt.take(),
+        }
+    }
+
+    /// Lets the next object carry a receipt, which saves a request. Returns it if no batch waits.
+    pub(crate) fn attach(&self, receipt: Receipt) -> Result<oneshot::Receiver<()>, Receipt> {
+        let mut state = self.lock();
+        if state.waiting.is_empty() {
+            return Err(receipt);
+        }
+        let (sender, is_stored) = oneshot::channel();
+        state.receipt = Some((receipt, sender));
+        Ok(is_stored)
+    }
+
+    /// The trailer of an object that has no batches yet.
+    pub(crate) fn trailer<E: Env>(&self, env: &E, image: &Image, receipt: Receipt) -> Trailer {
+        let random = || {
+            env.entropy()
+                .stream("writer of shared objects", 0)
+                .next_u64()
+        };
+        Trailer {
+            writer: *self.writer.get_or_init(random),
+            heartbeat: image.custody().newest_heartbeat(),
+            receipt,
+            ..Trailer::default()
+        }
+    }
+
+    /// The number of the last object whose batches have left, and the partitions of such batches since the last call.
+    pub(crate) fn take_passed(&self) -> (u64, BTreeSet<TopicPartition>) {
+        let mut state = self.lock();
+        (*self.passed.1.borrow(), std::mem::take(&mut state.left))
     }
 
     /// The number of the last object that has a batch.
@@ -182,8 +238,10 @@ impl Buffer {
     }
 
     /// The batches of this object are in the queues of their shards, or refused.
-    pub(super) fn has_passed(&self, number: u64) {
-        self.lock().newest.retain(|_, newest| *newest > number);
+    pub(super) fn has_passed(&self, number: u64, partitions: Vec<TopicPartition>) {
+        let mut state = self.lock();
+        state.newest.retain(|_, newest| *newest > number);
+        state.left.extend(partitions);
         self.passed.0.send_replace(number);
     }
 

@@ -15,11 +15,13 @@ use futures_util::{StreamExt, stream};
 use metadata::bucket::ObjectId;
 use metadata::{DisklessConfig, Image};
 use rand_core::Rng;
+use tier::format::trailer::{Run, Trailer};
 use tier::shared::{SharedObject, range_in_block};
 use tier::{Part, TierError};
 use tokio::sync::Notify;
-use types::{Mono, mutant, sometimes};
+use types::{LeaderEpoch, Mono, mutant, sometimes};
 
+use super::buffer::Load;
 use super::proof::Proof;
 use crate::{ByShard, Produce, Shards, Tiers};
 
@@ -99,10 +101,16 @@ impl<E: Env> Uploader<'_, E> {
         }
     }
 
-    async fn upload(&self, (number, mut batches): (u64, Vec<Produce>)) -> Upload {
-        let id = self.new_id();
+    async fn upload(&self, load: Load) -> Upload {
+        let (id, image, number, mut batches) =
+            (self.new_id(), self.image(), load.number, load.batches);
+        let (receipt, is_stored) = load.receipt.unzip();
+        let trailer = Trailer {
+            number,
+            ..(self.tiers.buffer).trailer(self.env, &image, receipt.unwrap_or_default())
+        };
         let build = move || {
-            let object = build(id, &mut batches);
+            let object = build(id, &mut batches, trailer, &image);
             (object, batches)
         };
         let (object, batches) = self.env.spawner().offload("shared object", build).await;
@@ -116,6 +124,10 @@ impl<E: Env> Uploader<'_, E> {
             Either::Second(Err(_)) if mutant!("DLS-pointer-without-object") => Ok(()),
             Either::Second(result) => result.map_err(Some),
         };
+        if let Some(is_stored) = is_stored.filter(|_| result.is_ok()) {
+            // The node may be stopping.
+            let _ = is_stored.send(());
+        }
         Upload {
             number,
             batches,
@@ -202,6 +214,8 @@ impl<E: Env> Uploader<'_, E> {
     async fn pass(&self, upload: Upload) {
         let (buffer, mut batches) = (&self.tiers.buffer, upload.batches);
         let has_failed = *self.failed.1.borrow() >= upload.number;
+        let mut partitions = Vec::from_iter(batches.iter().map(|it| it.partition));
+        partitions.dedup();
         match upload.result {
             Ok(object) if !has_failed => self.stored(&object, &mut batches),
             result => {
@@ -222,7 +236,7 @@ impl<E: Env> Uploader<'_, E> {
         for (shard, batches) in by_shard.0 {
             self.shards.send_batches(shard, batches).await;
         }
-        buffer.has_passed(upload.number);
+        buffer.has_passed(upload.number, partitions);
     }
 
     /// Tells the batches where they are. Readers at the end of a log find their blocks in the cache.
@@ -294,11 +308,27 @@ impl<E: Env> Uploader<'_, E> {
 }
 
 /// Moves the batches into an object. That frees their requests, whose memory all topics share.
-fn build(id: ObjectId, batches: &mut [Produce]) -> SharedObject {
+fn build(
+    id: ObjectId,
+    batches: &mut [Produce],
+    mut trailer: Trailer,
+    image: &Image,
+) -> SharedObject {
     // The sort is stable.
     batches.sort_by_key(|it| it.partition);
     let sorted = Vec::from_iter(batches.iter().map(|it| (it.partition, &it.batch)));
-    let object = SharedObject::new(id, &sorted);
+    for run in sorted.chunk_by(|a, b| a.0 == b.0) {
+        let partition = run[0].0;
+        let topic = image.topic_by_id(partition.topic_id);
+        let registration = topic.and_then(|it| it.partition(partition.partition.0));
+        trailer.runs.push(Run {
+            partition,
+            topic: topic.map(|it| it.name.clone()).unwrap_or_default(),
+            leader_epoch: registration.map_or(LeaderEpoch::NONE, |it| it.leader_epoch),
+            bytes: run.iter().map(|it| it.1.bytes.len() as u32).sum(),
+        });
+    }
+    let object = SharedObject::new(id, &sorted, &trailer);
     for (produce, location) in batches.iter_mut().zip(&object.locations) {
         let batch = &mut produce.batch.bytes;
         *batch = (object.block(location)).slice(range_in_block(location, batch.len()));

@@ -47,6 +47,7 @@ use crate::state::PartitionState;
 use crate::task::timers::{Alarm, Timer};
 use crate::task::transactions::Write;
 use crate::task::work::{Job, Work};
+use crate::tiers::receipts;
 use crate::tiers::replica::{contradicted_head, start_anew};
 use crate::write::appends::{Appends, append_error};
 use crate::write::policy;
@@ -399,6 +400,7 @@ impl<E: Env> Partition<E> {
                 });
                 self.state.driver.log.set_high_watermark(high_watermark);
                 self.consumers.high_watermark_moved(last_stable_offset);
+                receipts::note_commit(&self.state);
                 if work.node.config.followers_serve {
                     self.followers.wake();
                 }

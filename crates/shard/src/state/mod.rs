@@ -58,9 +58,9 @@ impl<E: Env> PartitionState<E> {
         self.head().map_or(local, |head| head.log_start(local))
     }
 
-    /// The leader epoch, and the offsets that a consumer of committed records can read from this leader's log.
+    /// The leader epoch, and the offsets that a consumer of committed records can read from this leader.
     pub fn stable_offsets(&self) -> Option<(LeaderEpoch, Range<Offset>)> {
-        let offsets = self.replica.log_start()..self.replica.last_stable_offset().position();
+        let offsets = self.log_start()..self.replica.last_stable_offset().position();
         (self.replica.is_leader()).then(|| (self.replica.leader_epoch(), offsets))
     }
 

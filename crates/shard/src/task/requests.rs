@@ -12,7 +12,7 @@ use crate::message::{
 };
 use crate::partition::Partition;
 use crate::read::offsets;
-use crate::{Backlog, Shard};
+use crate::{Backlog, Shard, Standing};
 
 impl<E: Env> Shard<E> {
     pub(crate) fn serve(&mut self, message: ShardMessage<E::Disk>) {
@@ -111,6 +111,7 @@ impl<E: Env> Shard<E> {
                 let _ = reply.send(open.collect());
             }
             ShardMessage::Backlogs(reply) => drop(reply.send(self.backlogs())),
+            ShardMessage::Standings(reply) => drop(reply.send(self.standings())),
             ShardMessage::StableOffsets(partition, reply) => {
                 let open = self.open_slot(&partition).ok();
                 let _ = reply.send(open.and_then(|(it, _)| it.state.stable_offsets()));
@@ -180,6 +181,14 @@ impl<E: Env> Shard<E> {
             _ => None,
         });
         backlogs.collect()
+    }
+
+    fn standings(&self) -> Vec<Standing> {
+        let standings = self.slots.values().filter_map(|slot| match slot {
+            Slot::Open(it) => Standing::of(&it.partition.state, it.partition.gate.is_empty()),
+            _ => None,
+        });
+        standings.collect()
     }
 
     fn produce(&mut self, produce: Produce) {

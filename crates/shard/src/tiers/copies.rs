@@ -1,7 +1,7 @@
 //! Uploads what a restore needs of this broker beside the chunks ([`tier::copies`]): the defaults of its topics,
 //! and the schemas if it leads the registry's topic.
 //!
-//! The schemas go up within seconds, so they are in the bucket before the records that name them.
+//! The schemas go up at once, even if their topic is tiered, because a diskless record that names one does, too.
 
 use std::ops::Range;
 
@@ -21,6 +21,7 @@ use super::local::{Led, READ_BYTES};
 use super::upload::{Failure, Uploader};
 
 const CHECK_MS: i64 = 1_000;
+const SCHEMAS_CHECK_MS: i64 = 200;
 /// While a large registry keeps changing, its uploads take at most one in so many seconds.
 const REST_TIMES: i64 = 10;
 
@@ -34,6 +35,7 @@ pub(super) struct Copies<'a, E: Env> {
 struct Uploaded {
     defaults: Option<(Defaults, Mono)>,
     schemas: Option<((Led, Offset), Mono)>,
+    rests_until: Mono,
 }
 
 impl<'a, E: Env> Copies<'a, E> {
@@ -46,14 +48,31 @@ impl<'a, E: Env> Copies<'a, E> {
 
     /// Runs until the task is aborted.
     pub async fn run(&self) {
-        let env = self.uploader.env;
         loop {
-            let began = env.clock().mono();
-            self.upload_changes().await;
-            let busy_ms = env.clock().mono().since(began).as_millis() as i64;
-            let interval_ms = self.image().broker_config().objects.snapshot_interval_ms;
-            pause(env, (busy_ms * REST_TIMES).max(CHECK_MS).min(interval_ms)).await;
+            self.upload_unless_resting().await;
+            let image = self.image();
+            let check_ms = match image.spaces().and(image.topic(names::SCHEMAS_TOPIC)) {
+                Some(_) => SCHEMAS_CHECK_MS,
+                None => CHECK_MS,
+            };
+            let ms = check_ms.min(image.broker_config().objects.snapshot_interval_ms);
+            drop(image);
+            pause(self.uploader.env, ms).await;
         }
+    }
+
+    /// Does nothing for a while after an upload that has taken long.
+    pub async fn upload_unless_resting(&self) {
+        let clock = self.uploader.env.clock();
+        let began = clock.mono();
+        if !(self.uploaded.try_lock()).is_ok_and(|it| it.rests_until <= began) {
+            return;
+        }
+        self.upload_changes().await;
+        let (now, image) = (clock.mono(), self.image());
+        let rest_ms = (now.since(began).as_millis() as i64 - SCHEMAS_CHECK_MS).max(0) * REST_TIMES;
+        let rest_ms = rest_ms.min(image.broker_config().objects.snapshot_interval_ms);
+        self.uploaded.lock().await.rests_until = now.after_ms(rest_ms);
     }
 
     /// The meter shows a failure, and the next call tries again.
@@ -73,11 +92,7 @@ impl<'a, E: Env> Copies<'a, E> {
                 uploaded.defaults = Some((defaults, now));
             }
         }
-        // A tiered topic is restored from its chunks.
-        let topic = image
-            .topic(names::SCHEMAS_TOPIC)
-            .filter(|it| it.config.tiering.is_none());
-        if let Some(topic) = topic
+        if let Some(topic) = image.topic(names::SCHEMAS_TOPIC)
             && let Some((led, offsets)) = self.uploader.stable_offsets(topic.id_of(0)).await
             && !offsets.is_empty()
             && is_due(&uploaded.schemas, &(led, offsets.end), now)

@@ -14,7 +14,7 @@ use super::replica::{Backlog, upload_isolation};
 use super::upload::{Failure, Uploader};
 use crate::DeleteRecords;
 use crate::{
-    Batches, Budget, Fetch, FetchPartition, PlannedRead, Read, ReadPattern, Requester,
+    Batches, Budget, Fetch, FetchPartition, Isolation, PlannedRead, Read, ReadPattern, Requester,
     ShardMessage, Unsynced,
 };
 
@@ -37,7 +37,7 @@ impl<E: Env> Uploader<'_, E> {
         offset: Offset,
         bytes: usize,
     ) -> Result<Batches, Failure> {
-        let plan = self.plan(led, offset, bytes).await?;
+        let plan = self.plan(led, offset, bytes, upload_isolation()).await?;
         judge(
             self.reader.read(plan, ReadPattern::Sequential).await,
             offset,
@@ -51,8 +51,20 @@ impl<E: Env> Uploader<'_, E> {
         offset: Offset,
         bytes: usize,
     ) -> Result<Batches, Failure> {
-        let plan = self.plan(led, offset, bytes).await?.with_pointers();
-        judge(self.reader.read(plan, ReadPattern::Once).await, offset)
+        let plan = self.plan(led, offset, bytes, upload_isolation()).await?;
+        judge(
+            self.reader
+                .read(plan.with_pointers(), ReadPattern::Once)
+                .await,
+            offset,
+        )
+    }
+
+    /// Reads the log as it is, up to the high watermark. `None` if it lacks the offset, or cannot be read now.
+    pub(super) async fn read_log(&self, led: Led, offset: Offset, bytes: usize) -> Option<Batches> {
+        let plan = self.plan(led, offset, bytes, Isolation::Uncommitted).await;
+        let plan = plan.ok().filter(|it| it.local().is_some())?.with_pointers();
+        judge(self.reader.read(plan, ReadPattern::Once).await, offset).ok()
     }
 
     async fn plan(
@@ -60,11 +72,12 @@ impl<E: Env> Uploader<'_, E> {
         (partition, epoch): Led,
         offset: Offset,
         bytes: usize,
+        isolation: Isolation,
     ) -> Result<PlannedRead<E::Disk>, Failure> {
         let fetch = |reply| {
             ShardMessage::Fetch(Fetch {
                 requester: Requester::Consumer {
-                    isolation: upload_isolation(),
+                    isolation,
                     rack: Str::new(),
                 },
                 counts_as_copied: false,

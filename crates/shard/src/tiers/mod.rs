@@ -12,6 +12,7 @@
 //! | `upload` | that task | one change of one partition's objects |
 //! | `local`, `objects` | that task | what such a change reads from the log, and writes to the bucket |
 //! | `copies` | that task | uploads the defaults of topics and the registry's schemas, for a restore |
+//! | `receipts` | that task | uploads the committed pointers and the new heads, for a restore |
 //! | `floors` | that task | raises the floors of diskless partitions, so that sweeps can delete shared objects |
 //! | `heads` | that task | asks the controller to change a head |
 
@@ -23,6 +24,7 @@ pub(crate) mod heads;
 mod local;
 mod objects;
 mod progress;
+pub(crate) mod receipts;
 pub(crate) mod repair;
 mod rewrite;
 pub(crate) mod schedule;
@@ -40,6 +42,7 @@ use types::TopicPartition;
 
 use self::copies::Copies;
 use self::heads::{Deletion, Heads};
+use self::receipts::Receipts;
 use self::repair::{Repair, RepairError, Unreadable};
 use crate::{Buffer, Reader, Shards};
 
@@ -150,6 +153,7 @@ impl Uploads {
             throttle: Default::default(),
         };
         let (copies, mut orders) = (Copies::new(&uploader), self.orders);
+        let receipts = Receipts::new(&uploader, &copies, &self.tiers.buffer);
         let carry_out = |order| -> BoxFuture<'_, ()> {
             match order {
                 Order::Delete(deletion) => Box::pin(uploader.delete(deletion)),
@@ -166,6 +170,7 @@ impl Uploads {
                 Order::Flush(reply) => Box::pin(async {
                     scheduler.flush().await;
                     copies.upload_changes().await;
+                    receipts.upload_news().await;
                     let _ = reply.send(());
                 }),
             }
@@ -176,6 +181,7 @@ impl Uploads {
             Box::pin(rewriter.run()),
             Box::pin(floors::run(&uploader, &heads, &self.tiers.buffer)),
             Box::pin(copies.run()),
+            Box::pin(receipts.run()),
             Box::pin(orders.for_each_concurrent(None, carry_out)),
         ];
         join_all(tasks).await;

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes};
 use metadata::bucket::{IndexRef, ObjectId};
 use partition::{EpochEntry, ProducerRow, SEQUENCES_KEPT};
 use records::filter::emptied;
-use records::{Attributes, BatchHeader, Batches, crc32c};
+use records::{Attributes, Batch, BatchHeader, Batches, crc32c};
 use storage::index::TxnEntry;
 use types::{
     LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Wall, mutant,
@@ -192,6 +192,31 @@ pub(super) fn newest(max_timestamp: TimestampMs, now: Wall) -> Wall {
     }
 }
 
+/// A batch without records, which consumers pass.
+///
+/// # Panics
+/// Unless it has between one and 2³¹ `offsets`.
+#[must_use]
+pub fn filler(offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> Batch {
+    let delta = i32::try_from(offsets.end.0 - offsets.start.0 - 1);
+    let batch = emptied(&BatchHeader {
+        base_offset: offsets.start,
+        batch_length: 0,
+        leader_epoch,
+        magic: records::layout::MAGIC,
+        crc: 0,
+        attributes: Attributes::default(),
+        last_offset_delta: delta.expect("the offsets fit into a batch"),
+        base_timestamp: TimestampMs::NONE,
+        max_timestamp: TimestampMs::NONE,
+        producer_id: ProducerId::NONE,
+        producer_epoch: ProducerEpoch::NONE,
+        base_sequence: Sequence::NONE,
+        records_count: 0,
+    });
+    Batch::parse(&batch).expect("it was built just now")
+}
+
 pub struct ChunkBuilder {
     bytes: Vec<u8>,
     footer: Footer,
@@ -304,23 +329,9 @@ impl ChunkBuilder {
     /// Covers the offsets up to `end` with batches without records, which consumers pass.
     pub fn skip_to(&mut self, end: NextOffset, leader_epoch: LeaderEpoch) {
         while self.end() < end {
-            let base_offset = self.end().position();
-            let batch = emptied(&BatchHeader {
-                base_offset,
-                batch_length: 0,
-                leader_epoch,
-                magic: records::layout::MAGIC,
-                crc: 0,
-                attributes: Attributes::default(),
-                last_offset_delta: i32::try_from(end.0 - base_offset.0 - 1).unwrap_or(i32::MAX - 1),
-                base_timestamp: TimestampMs::NONE,
-                max_timestamp: TimestampMs::NONE,
-                producer_id: ProducerId::NONE,
-                producer_epoch: ProducerEpoch::NONE,
-                base_sequence: Sequence::NONE,
-                records_count: 0,
-            });
-            self.add(&[batch], &[])
+            let from = self.end().position();
+            let to = from.plus((end.0 - from.0).min(i32::MAX.into()));
+            self.add(&[filler(from..to, leader_epoch).into_bytes()], &[])
                 .expect("the batch follows the last one");
         }
     }

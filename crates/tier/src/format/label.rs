@@ -10,7 +10,7 @@ use partition::EpochEntry;
 use records::{Batches, crc32c};
 use types::{LeaderEpoch, Offset, Wall};
 
-use super::{Cursor, Extent, Footer, begin, put_epochs};
+use super::{Cursor, Extent, Footer, begin, last_part, put_epochs};
 
 const MAGIC: &[u8; 4] = b"OTCL";
 
@@ -106,11 +106,4 @@ impl Label {
         let entry = self.epochs.iter().rfind(|it| it.start <= offset);
         entry.map(|it| it.epoch)
     }
-}
-
-/// Splits the label or the footer off the end of a chunk.
-fn last_part(bytes: &Bytes) -> Option<(Bytes, Bytes)> {
-    let (content, size) = bytes.split_last_chunk()?;
-    let start = (content.len()).checked_sub(u32::from_be_bytes(*size) as usize)?;
-    Some((bytes.slice(..start), bytes.slice(start..content.len())))
 }

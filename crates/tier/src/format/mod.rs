@@ -9,12 +9,14 @@ mod label;
 mod manifest;
 pub mod offsets;
 pub mod snapshot;
+pub mod trailer;
 
 use bytes::{Buf, BufMut, Bytes};
 use partition::EpochEntry;
-use types::{LeaderEpoch, Offset};
+use protocol::Str;
+use types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
-pub use chunk::{Block, BlockEntry, Chunk, ChunkBuilder, Footer};
+pub use chunk::{Block, BlockEntry, Chunk, ChunkBuilder, Footer, filler};
 pub use label::Label;
 pub use manifest::{Extent, Manifest, Page};
 
@@ -39,6 +41,18 @@ fn put_epochs(out: &mut Vec<u8>, epochs: &[EpochEntry]) {
         out.put_i32(entry.epoch.0);
         out.put_i64(entry.start.0);
     });
+}
+
+fn put_partition(out: &mut Vec<u8>, partition: TopicPartition) {
+    out.put_slice(&partition.topic_id.0);
+    out.put_i32(partition.partition.0);
+}
+
+/// Splits off the last part of an object that ends with the size of that part.
+fn last_part(bytes: &Bytes) -> Option<(Bytes, Bytes)> {
+    let (content, size) = bytes.split_last_chunk()?;
+    let start = (content.len()).checked_sub(u32::from_be_bytes(*size) as usize)?;
+    Some((bytes.slice(..start), bytes.slice(start..content.len())))
 }
 
 struct Cursor(Bytes);
@@ -74,6 +88,21 @@ impl Cursor {
 
     fn i64(&mut self) -> Option<i64> {
         self.array().map(i64::from_be_bytes)
+    }
+
+    fn u64(&mut self) -> Option<u64> {
+        self.array().map(u64::from_be_bytes)
+    }
+
+    fn partition(&mut self) -> Option<TopicPartition> {
+        Some(TopicPartition {
+            topic_id: Uuid(self.array()?),
+            partition: PartitionIndex(self.i32()?),
+        })
+    }
+
+    fn text(&mut self) -> Option<Str> {
+        Some(std::str::from_utf8(&self.bytes()?).ok()?.into())
     }
 
     fn bytes(&mut self) -> Option<Bytes> {

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use metadata::Image;
 use metadata::bucket::ObjectId;
-use ottla_tier::format::offsets::{self, GroupOffset};
+use ottla_tier::format::offsets::{self, GroupOffset, Positions};
 use ottla_tier::format::{Block, Extent, Footer, Manifest, Page, snapshot};
 use ottla_tier::key::{
     CopyKey, HeartbeatKey, Key, Kind, ObjectKey, OffsetsKey, SnapshotKey, Subject,
@@ -106,6 +106,12 @@ proptest! {
             partition,
             offset: Offset(offset),
         }));
+        let (committed, shared) = all.split_at(all.len().div_ceil(2));
+        let all = Positions {
+            committed: committed.to_vec(),
+            shared: shared.to_vec(),
+            ends: all.iter().skip(2).map(|it| (it.partition, it.offset.end_before())).collect(),
+        };
         let bytes = offsets::encode(&all);
         check(&all, &bytes, offsets::decode, &changes);
         let other = changed(&bytes, &changes);

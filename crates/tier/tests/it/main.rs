@@ -4,6 +4,7 @@
 mod formats;
 mod reads;
 mod sweeps;
+mod tails;
 
 use bytes::Bytes;
 use metadata::bucket::ObjectId;

@@ -1,8 +1,19 @@
 //! The metadata of a new cluster, made from a snapshot in the bucket.
 //!
-//! The new cluster has one node, which gets all partitions. Their logs are empty, so each leader starts anew
-//! after the records in the bucket, and offsets stay the same. It writes to a space of its own, so the
-//! old cluster can go on beside it.
+//! The new cluster has one node, which gets all partitions. Their logs begin where their chunks end, so offsets
+//! stay the same. It writes to a space of its own, so the old cluster can go on beside it.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | [`tails`] | what the receipts prove about the logs after the chunks |
+//! | [`logs`] | reads those records, and adds the gap |
+//! | `unproven` | the batches for which the bucket lacks that proof |
+//! | [`retention`] | lifts the limits that would delete restored records |
+
+pub mod logs;
+pub mod retention;
+pub mod tails;
+mod unproven;
 
 use metadata::configs::resolve::family;
 use metadata::configs::runtime;
@@ -13,6 +24,7 @@ use protocol::{
 };
 use types::{BrokerId, ClusterId, Uuid};
 
+pub use self::unproven::Unproven;
 use crate::copies::{Defaults, defaults_of};
 
 const RETENTION: &str = "log.retention.ms";
