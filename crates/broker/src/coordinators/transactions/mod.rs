@@ -7,10 +7,13 @@
 //! |---|---|
 //! | `verification` | a leader asks whether its partition is in a transaction |
 //! | `markers` | a coordinator ends a transaction in its partitions |
+//! | `overrule` | an operator's abort reaches the coordinator of the transaction |
 
 pub(crate) mod verification;
 
 pub(crate) mod markers;
+
+pub(crate) mod overrule;
 
 use env::Env;
 use metadata::names::TRANSACTIONS_TOPIC;
