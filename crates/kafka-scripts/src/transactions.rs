@@ -193,7 +193,8 @@ impl FindHanging {
             topic: Vec::from_iter(self.topic),
             older_than: i64::from(self.max_transaction_timeout) * 60_000,
         };
-        let mut found = search.run(admin).await?;
+        let verdict = search.run(admin).await?;
+        let mut found = verdict.hanging;
         let metadata = admin.cluster().metadata();
         found.retain(|(at, _)| {
             let replicas = metadata.partition(at).map_or(&[][..], |it| &it.replicas);
@@ -222,6 +223,7 @@ impl FindHanging {
             "LastTimestamp",
             "Duration(min)",
         ];
-        print_tabbed(headings, &Vec::from_iter(rows))
+        print_tabbed(headings, &Vec::from_iter(rows))?;
+        verdict.doubt.map_or(Ok(()), |it| Err(it.into()))
     }
 }

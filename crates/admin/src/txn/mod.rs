@@ -2,3 +2,4 @@
 
 pub mod producers;
 pub mod show;
+mod witness;

@@ -7,12 +7,12 @@ use clap::Args;
 use client::admin::{ProducerState, TransactionFilter};
 use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
-use metadata::names::TRANSACTIONS_TOPIC;
 use types::{ErrorCode, ProducerId};
 
 use super::show::{described, listed};
-use crate::exit::{Failure, Tally};
-use crate::output::{Time, rows};
+use super::witness::{self, Coordinators};
+use crate::exit::{Exit, Failure, Tally};
+use crate::output::{Time, counted, rows};
 use crate::{completion, when};
 
 const OLDER_THAN: &str = "15m";
@@ -50,6 +50,13 @@ rows! {
 
 pub type Found = Vec<(TopicPartition, ProducerState)>;
 
+#[derive(Default)]
+pub struct Verdict {
+    pub hanging: Found,
+    /// Says why other open transactions could not be judged. They must not be aborted.
+    pub doubt: Option<Failure>,
+}
+
 impl Search {
     /// The search of `ottla txn hanging` without options.
     pub fn everywhere() -> Search {
@@ -59,7 +66,8 @@ impl Search {
         }
     }
 
-    pub async fn run(&self, admin: &mut Admin<TokioEnv>) -> Result<Found, Failure> {
+    /// Finds the open transactions of which the coordinators say that they do not have them.
+    pub async fn run(&self, admin: &mut Admin<TokioEnv>) -> Result<Verdict, Failure> {
         let newest = jiff::Timestamp::now()
             .as_millisecond()
             .saturating_sub(self.older_than);
@@ -68,12 +76,9 @@ impl Search {
         };
         let mut open = of_topics(admin, &self.topic, only_open).await?;
         if open.is_empty() {
-            return Ok(open);
+            return Ok(Verdict::default());
         }
-        // The list lacks the ids of a coordinator that has no leader.
-        let mut coordinators = all_partitions(admin).await?;
-        coordinators.retain(|at| *at.topic == *TRANSACTIONS_TOPIC);
-        of_partitions(admin, coordinators, &mut Tally::default()).await?;
+        let coordinators = witness::coordinators(admin).await;
         let filter = TransactionFilter {
             producer_ids: open
                 .iter()
@@ -81,12 +86,13 @@ impl Search {
                 .collect(),
             ..TransactionFilter::default()
         };
-        let mut ids = Tally::about(&[]);
+        let (mut ids, mut answered) = (Tally::about(&[]), BTreeSet::new());
         for known in listed(admin, &filter).await? {
             let txn = match described(admin, &known.id).await {
                 Err(failure) if ids.leaves_out(&failure) => continue,
                 txn => txn?,
             };
+            answered.insert(txn.producer_id.0);
             open.retain(|(at, it)| {
                 it.producer_id != txn.producer_id.0 || !txn.partitions.contains(at)
             });
@@ -95,7 +101,41 @@ impl Search {
         let partitions = open.iter().map(|(at, _)| at.clone()).collect();
         let again = of_partitions(admin, partitions, &mut Tally::about(&self.topic)).await?;
         open.retain(|it| again.contains(it));
-        Ok(open)
+        let unlisted = |it: &(_, ProducerState)| !answered.contains(&it.1.producer_id);
+        let count = open.iter().filter(|it| unlisted(it)).count();
+        let mut doubt = None;
+        if count > 0
+            && let Err(failure) = check_list_was_whole(admin, coordinators).await
+        {
+            open.retain(|it| !unlisted(it));
+            doubt = Some(undecided(count, failure));
+        }
+        Ok(Verdict {
+            hanging: open,
+            doubt,
+        })
+    }
+}
+
+/// `before` is from before the list was made.
+async fn check_list_was_whole(
+    admin: &mut Admin<TokioEnv>,
+    before: Result<Coordinators, Failure>,
+) -> Result<(), Failure> {
+    if before? != witness::coordinators(admin).await? {
+        return Err(Failure::new(Exit::Unreachable, "a coordinator has moved").next("try again"));
+    }
+    witness::check_sees_all(admin).await
+}
+
+fn undecided(count: usize, mut failure: Failure) -> Failure {
+    let open = counted(count, "open transaction");
+    failure.message = format!("{open} may be live or hanging: {}", failure.message);
+    match failure.exit {
+        Exit::NotAuthorised => failure.next(
+            "only a user with Describe on the cluster, on the topic __transaction_state and on all transactional ids can tell",
+        ),
+        _ => failure,
     }
 }
 

@@ -234,7 +234,9 @@ async fn leaders(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()>
 }
 
 async fn transactions(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
-    match Search::everywhere().run(admin).await?.len() {
+    let verdict = Search::everywhere().run(admin).await?;
+    match verdict.hanging.len() {
+        0 if verdict.doubt.is_some() => {}
         0 => checks.ok("transactions", "none hangs"),
         count => checks.fail(
             "transactions",
@@ -244,6 +246,13 @@ async fn transactions(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Resul
             ),
             "`ottla txn hanging` shows them, and `ottla txn abort --hanging` ends them",
         ),
+    }
+    if let Some(doubt) = verdict.doubt {
+        checks.warn(
+            "transactions",
+            doubt.message,
+            doubt.next.unwrap_or_default(),
+        );
     }
     Ok(())
 }

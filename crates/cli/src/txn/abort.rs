@@ -59,6 +59,7 @@ pub(super) async fn abort(
         dry_run: args.consent.dry_run,
     };
     let (mut rows, mut hanging) = (Vec::new(), Vec::new());
+    let mut tally = Tally::default();
     let what = if let Some(id) = &args.id {
         let txn = described(admin, id).await?;
         if *txn.state == *"Ongoing" {
@@ -66,7 +67,9 @@ pub(super) async fn abort(
         }
         format!("The producer of {id} will be fenced, and its transaction aborted")
     } else {
-        hanging = args.search.run(admin).await?;
+        let verdict = args.search.run(admin).await?;
+        verdict.doubt.iter().for_each(|it| tally.failed(it));
+        hanging = verdict.hanging;
         rows.extend(hanging.iter().map(|(at, it)| row(at, it.producer_id)));
         "These hanging transactions will be aborted".to_owned()
     };
@@ -76,16 +79,15 @@ pub(super) async fn abort(
     let plan = format!("{what}:\n{}", table(output, &rows));
     if rows.is_empty() || !args.consent.to(&plan, deadline).await? {
         output::outcome(output, &rows)?;
-        return Ok(Exit::Ok);
+        return Ok(tally.exit());
     }
-    let mut tally = Tally::default();
     if let Some(id) = &args.id {
         let fenced = admin.fence_producer(&id.into()).await;
         fenced.map_err(|error| Failure::client(&format!("fencing {id}"), &error))?;
     } else {
         rows.clear();
         // While the user was reading, a producer may have begun a new transaction.
-        let still = args.search.run(admin).await?;
+        let still = args.search.run(admin).await?.hanging;
         for (at, it) in hanging.iter().filter(|it| still.contains(it)) {
             let aborted = tally.take(
                 &format!("aborting in {at}"),

@@ -3,7 +3,7 @@
 use admin::completion;
 use admin::exit::Exit;
 use admin::output::{self, Output, tell};
-use admin::txn::producers::{Found, Search, of_topics, rows};
+use admin::txn::producers::{Found, Search, Verdict, of_topics, rows};
 use anyhow::Result;
 use clap::Args;
 use client::Admin;
@@ -56,13 +56,14 @@ pub(super) async fn hanging(
     args: &Hanging,
     output: Output,
 ) -> Result<Exit> {
-    let found = args.search.run(admin).await?;
-    if !found.is_empty() {
+    let Verdict { hanging, doubt } = args.search.run(admin).await?;
+    if !hanging.is_empty() {
         tell!("`ottla txn abort --hanging` aborts these transactions");
-    } else if args.search.older_than > 0 {
+    } else if doubt.is_none() && args.search.older_than > 0 {
         tell!("no transaction hangs; `--older-than 0s` checks recent ones, too");
     }
-    print(&found, output)
+    print(&hanging, output)?;
+    doubt.map_or(Ok(Exit::Ok), |it| Err(it.into()))
 }
 
 fn print(found: &Found, output: Output) -> Result<Exit> {

@@ -51,7 +51,12 @@ pub(super) async fn hanging(call: Call<'_>) -> Answer {
         topic: Vec::new(),
         older_than: when::duration_ms(&call.text("older_than")?).map_err(Problem::invalid)?,
     };
-    Ok(json!(producers::rows(&search.run(call.admin).await?)))
+    let verdict = search.run(call.admin).await?;
+    match verdict.doubt {
+        // An empty list would say that none hangs.
+        Some(doubt) if verdict.hanging.is_empty() => Err(doubt.into()),
+        _ => Ok(json!(producers::rows(&verdict.hanging))),
+    }
 }
 
 pub(super) async fn abort(call: Call<'_>) -> Answer {
@@ -76,11 +81,13 @@ pub(super) async fn abort_hanging(call: Call<'_>) -> Answer {
         topic: vec![call.text("topic")?],
         older_than: 0,
     };
-    let found = search.run(call.admin).await?;
-    let found = (found.iter())
+    let verdict = search.run(call.admin).await?;
+    let found = (verdict.hanging.iter())
         .find(|(at, it)| (at.partition, it.producer_id, it.current_txn_start_offset) == wanted);
-    let (at, producer) = found
-        .ok_or_else(|| Problem::new(StatusCode::CONFLICT, "this transaction does not hang"))?;
+    let (at, producer) = found.ok_or_else(|| match verdict.doubt.clone() {
+        Some(doubt) => doubt.into(),
+        None => Problem::new(StatusCode::CONFLICT, "this transaction does not hang"),
+    })?;
     call.admin
         .abort_transaction(at, producer)
         .await
