@@ -98,7 +98,7 @@ class Move:
         with produce(cluster, "--txn", "shop") as producer:
             producer.stdin.write(f"0 {aborted}\n")
             producer.stdin.flush()
-            until("the record to abort", lambda: aborted in values(cluster))
+            until("the record to abort", lambda: aborted in values(cluster, "--read-uncommitted"))
             producer.terminate()
             producer.wait(LIMIT)
         orders = [f"order-{len(self.orders) + number}" for number in range(count)]
@@ -144,7 +144,7 @@ class Move:
         self.bill(self.new, leaving=5)
         self.type_in(promote)
         self.expect_copied()
-        expect("offsets", *[it.run("consume", "orders", "--until-end", "-p", 0, "-f", r"%o %v\n") for it in (self.new, self.old)])
+        expect("offsets", *[it.run("consume", "orders", "--until-end", "--read-uncommitted", "-p", 0, "-f", r"%o %v\n") for it in (self.new, self.old)])
         if self.old.ask("acl list") != self.new.ask("acl list"):
             # Only the source has the fences.
             self.old.run("acl", "delete", "*", "--yes")

@@ -196,7 +196,7 @@ def write_transactions(cluster):
     producer.produce("payments", "open")
     producer.flush()
     cluster.run("produce payments", b"after\n")
-    cluster.expect("consume payments -o :end")
+    cluster.expect("consume payments -o :end --read-uncommitted")
     # The transaction has timed out when a test opens the data. Only its abort makes `after` readable.
     rows = [row for row in cluster.expected[-1]["rows"] if row["value"] in ("committed", "after")]
     cluster.expected.append({"command": "consume payments -o :end --read-committed", "rows": rows})

@@ -256,9 +256,13 @@ fn start(dir: TempDir) -> Node {
 }
 
 fn await_rows(node: &Node, expected: &Expected) {
+    // A recording of `consume` has all records, unless it names an isolation.
+    let reads_all =
+        expected.command.starts_with("consume") && !expected.command.contains("--read-");
     let args: Vec<&str> = expected
         .command
         .split(' ')
+        .chain(reads_all.then_some("--read-uncommitted"))
         .chain(["--output", "jsonl"])
         .collect();
     let deadline = Instant::now() + PATIENCE;

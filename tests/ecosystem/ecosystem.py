@@ -141,7 +141,7 @@ class Stories:
         feed(left)
 
     def aborted(self, topic, committed):
-        return len(self.cluster.run("consume", topic, "-o", ":end", "-f", "%o\\n").splitlines()) - committed
+        return len(self.cluster.run("consume", topic, "-o", ":end", "--read-uncommitted", "-f", "%o\\n").splitlines()) - committed
 
     def count_words(self, programs):
         counts, words = self.reader(self.cluster, "counts", "%k\\t%v\\n"), self.words
@@ -280,7 +280,7 @@ class Stories:
         until("all lines", lambda: feed(["the end"]) or sink.exists() and "\nthe end\n" in sink.read_text())
         same("lines", sink.read_text().split("\nthe end\n")[0].split("\n"), self.paths)
         expect("the source task", task()["state"], "RUNNING")
-        written = self.cluster.run("consume", "lines", "-o", ":end").splitlines()
+        written = self.cluster.run("consume", "lines", "-o", ":end", "--read-uncommitted").splitlines()
         return f"{len(self.paths)} lines arrived once and in order; {written.index('the end') - len(self.paths)} were aborted"
 
     def mirror(self):

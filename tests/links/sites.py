@@ -62,9 +62,9 @@ def produce(cluster, topic, lines, *options, code=0):
     return done.stderr
 
 
-def records(cluster, topic, *options):
+def records(cluster, topic, isolation="--read-uncommitted"):
     """The timestamp, key and value at each partition and offset."""
-    lines = cluster.run("consume", topic, "--until-end", "-f", r"%p %o %d %k %v\n", *options).splitlines()
+    lines = cluster.run("consume", topic, "--until-end", "-f", r"%p %o %d %k %v\n", isolation).splitlines()
     return {(int(partition), int(offset)): rest for partition, offset, rest in (it.split(" ", 2) for it in lines)}
 
 

@@ -1,9 +1,11 @@
 //! Offsets and ranges of offsets as rpk writes them: the values of `consume -o`, `group seek --to` and others.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::Result;
 use client::{Admin, FoundOffset, Isolation, OffsetSpec, TopicPartition};
+use env::{Clock as _, Env as _};
 use env_tokio::TokioEnv;
 use jiff::Timestamp;
 use types::{ErrorCode, Offset, TimestampMs};
@@ -180,6 +182,36 @@ pub async fn ends_of_each(
     isolation: Isolation,
 ) -> Found<Ends> {
     look_up_ends(admin, partitions, isolation, Wait::Part).await
+}
+
+/// The ends for a reader of committed records, given those of all records. An end is lower if a transaction is open.
+///
+/// A commit is answered before its markers are written. So this waits up to `patience` for transactions to end.
+pub async fn stable(
+    admin: &mut Admin<TokioEnv>,
+    all: &BTreeMap<TopicPartition, Ends>,
+    patience: Duration,
+) -> Result<BTreeMap<TopicPartition, Ends>> {
+    const PAUSE: Duration = Duration::from_millis(25);
+    let clock = *admin.cluster().env().clock();
+    let (late, mut stable) = (clock.mono().after(patience), all.clone());
+    let mut open = Vec::from_iter(all.keys().cloned());
+    loop {
+        let (place, isolation) = (OffsetSpec::Latest, Isolation::ReadCommitted);
+        for (at, found) in look_up(admin, &open, place, isolation, Wait::Whole)
+            .await
+            .all()?
+        {
+            let Ends { start, end } = all[&at];
+            let end = found.offset.map_or(end, |it| it.0.max(start).min(end));
+            stable.insert(at, Ends { start, end });
+        }
+        open.retain(|at| stable[at] != all[at]);
+        if open.is_empty() || clock.mono() >= late {
+            return Ok(stable);
+        }
+        clock.sleep_until(clock.mono().after(PAUSE)).await;
+    }
 }
 
 async fn look_up_ends(

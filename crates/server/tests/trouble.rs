@@ -469,9 +469,9 @@ fn a_transaction_writes_all_of_its_input_or_nothing() {
     assert!(failed.stderr.contains("no record is committed"));
     node.ask_with(&produce, b"t committed\n").expect(0);
     let first = ["consume", "t", "--from-beginning", "-n", "1"];
-    assert_eq!(node.ask(&first).expect(0), "aborted\n");
-    let first_committed = [&first[..], &["--read-committed"]].concat();
-    assert_eq!(node.ask(&first_committed).expect(0), "committed\n");
+    assert_eq!(node.ask(&first).expect(0), "committed\n");
+    let first_of_all = [&first[..], &["--read-uncommitted"]].concat();
+    assert_eq!(node.ask(&first_of_all).expect(0), "aborted\n");
     // The last marker is not lag.
     node.ask(&["consume", "t", "--group", "g", "--until-end"])
         .expect(0);

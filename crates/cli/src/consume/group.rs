@@ -9,7 +9,7 @@ use admin::output::tell;
 use admin::range::{self, Ends, Point, Range};
 use anyhow::Result;
 use client::{
-    Admin, ClientOptions, CommittedOffset, GroupConsumer, GroupOptions, Polled, Reset,
+    Admin, ClientOptions, CommittedOffset, GroupConsumer, GroupOptions, Isolation, Polled, Reset,
     TopicPartition,
 };
 use env::{Clock, Either, Either3, Env, race, race3};
@@ -17,6 +17,7 @@ use env_tokio::{Signals, TokioEnv};
 use protocol::Str;
 use types::{ErrorCode, Mono};
 
+use super::held::{self, Held};
 use super::{
     Consume, POLL, Sink, StallTimer, interrupted, leave, partitions, stdout_closed, topics,
 };
@@ -50,6 +51,7 @@ pub(super) async fn read(
         }
     };
     let mut admin = Admin::new(&env, options.clone());
+    let mut held = Held::default();
     let looking_up = async {
         let topics = topics(&mut admin, args).await?;
         let all = match partitions(&mut admin, args, &topics).await? {
@@ -57,7 +59,14 @@ pub(super) async fn read(
             Err(exit) => return Ok(Err(exit)),
         };
         let ends = match args.until_end {
-            true => Some(range::ends(&mut admin, &all, args.isolation()).await?),
+            true => {
+                let written = range::ends(&mut admin, &all, Isolation::ReadUncommitted).await?;
+                let ends = held::readable(&mut admin, args, &written).await?;
+                for (at, ends) in ends.iter().filter(|(at, it)| written[*at] != **it) {
+                    held.tell(at, ends.end, written[at].end);
+                }
+                Some(ends)
+            }
             false => None,
         };
         anyhow::Ok(Ok((topics, ends)))
@@ -122,6 +131,7 @@ async fn print(
     let mut stall = StallTimer::new(env, args.connect.timeout);
     let mut empty_polls = 0;
     let mut joining_polls = 0;
+    let mut held = Held::default();
     let mut closed = pin!(stdout_closed(env));
     loop {
         // A signal ends this loop, so that the member can commit and leave.
@@ -171,6 +181,10 @@ async fn print(
         }
         if sink.is_done() {
             return Ok(Exit::Ok);
+        }
+        stall.follow(env, member.consumer());
+        if ends.is_none() {
+            held.watch(env, member.consumer());
         }
         if let Some(ends) = ends
             && member.generation() >= 0

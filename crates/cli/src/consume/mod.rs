@@ -2,6 +2,7 @@
 
 mod filter;
 mod group;
+mod held;
 mod printed;
 mod schemas;
 mod share;
@@ -35,6 +36,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use types::{ErrorCode, Mono, Offset};
 
 use self::filter::Filter;
+use self::held::Held;
 use self::schemas::Schemas;
 
 pub use self::printed::PrintedRecord;
@@ -64,6 +66,8 @@ Replaces: kafka-console-consumer.sh, kafka-console-share-consumer.sh";
 ///
 /// Prints new records until Ctrl-C. `--from-beginning` and `-o` start earlier; `--until-end`, `-n` and a range stop by
 /// themselves. A group continues at its committed offsets. A new group starts at the first record.
+///
+/// It leaves out aborted transactions, and reads no further than an open one.
 ///
 /// The records of internal topics such as `__consumer_offsets` are decoded: the default format prints their fields, and
 /// JSON has them in `decoded`. `%k` and `%v` print the raw bytes.
@@ -119,9 +123,12 @@ pub struct Consume {
     /// Print only records that match this jq expression; see below.
     #[arg(long, value_name = "EXPR")]
     filter: Option<String>,
-    /// Print only records of committed transactions, and those without a transaction.
+    /// Print only records of committed transactions, and those without a transaction. This is the default.
     #[arg(long)]
     read_committed: bool,
+    /// Also print the records of open and aborted transactions.
+    #[arg(long, conflicts_with = "read_committed")]
+    read_uncommitted: bool,
     #[command(flatten)]
     registry: RegistryOptions,
     #[command(flatten)]
@@ -130,9 +137,9 @@ pub struct Consume {
 
 impl Consume {
     fn isolation(&self) -> Isolation {
-        match self.read_committed {
-            true => Isolation::ReadCommitted,
-            false => Isolation::ReadUncommitted,
+        match self.read_uncommitted {
+            true => Isolation::ReadUncommitted,
+            false => Isolation::ReadCommitted,
         }
     }
 
@@ -343,16 +350,31 @@ async fn stdout_closed(env: &TokioEnv) {
 struct StallTimer {
     limit: Duration,
     until: Mono,
+    /// The sum of the consumer's positions at the last look.
+    positions: i128,
 }
 
 impl StallTimer {
     fn new(env: &TokioEnv, limit: Duration) -> StallTimer {
         let until = env.clock().mono().after(limit);
-        StallTimer { limit, until }
+        StallTimer {
+            limit,
+            until,
+            positions: 0,
+        }
     }
 
     fn progress(&mut self, env: &TokioEnv) {
         self.until = env.clock().mono().after(self.limit);
+    }
+
+    /// Aborted records are progress too, although they are never returned.
+    fn follow(&mut self, env: &TokioEnv, consumer: &Consumer<TokioEnv>) {
+        let known = consumer.assignment().filter_map(|at| consumer.position(at));
+        let positions = known.map(|(offset, _)| i128::from(offset.0)).sum();
+        if std::mem::replace(&mut self.positions, positions) != positions {
+            self.progress(env);
+        }
     }
 
     /// `at` has more records.
@@ -454,9 +476,15 @@ async fn read(
         },
         until: None,
     });
-    let isolation = args.isolation();
-    let ends = range::ends(&mut admin, &partitions, isolation).await?;
-    let from = range::resolve(&mut admin, &ends, range.from, isolation).await?;
+    let isolation = Isolation::ReadUncommitted;
+    let written = range::ends(&mut admin, &partitions, isolation).await?;
+    let ends = held::readable(&mut admin, args, &written).await?;
+    // A time, an offset or the end of a live tail can lie behind the start of an open transaction.
+    let from = match range.from {
+        Point::BeforeEnd(_) => &ends,
+        _ => &written,
+    };
+    let from = range::resolve(&mut admin, from, range.from, isolation).await?;
     if (range.from, range.until, args.until_end) == (Point::End, None, false) {
         tell!("waiting for new records; --from-beginning prints the existing ones, too");
     }
@@ -470,13 +498,22 @@ async fn read(
         until = match point {
             // This, too, may be after the end.
             Point::Offset(offset) => ends.keys().map(|at| (at.clone(), offset)).collect(),
-            point => range::resolve(&mut admin, &ends, point, isolation).await?,
+            point => range::resolve(&mut admin, &written, point, isolation).await?,
         };
     }
-    if args.until_end {
-        for (at, ends) in &ends {
-            let until = until.entry(at.clone()).or_insert(ends.end);
-            *until = (*until).min(ends.end);
+    let mut held = Held::default();
+    for (at, written) in &written {
+        if args.until_end {
+            let until = until.entry(at.clone()).or_insert(written.end);
+            *until = (*until).min(written.end);
+        }
+        // A range that exists ends at an open transaction, and does not wait for it.
+        if let Some(until) = until.get_mut(at)
+            && (ends[at].end.max(from[at]) + 1..=written.end).contains(until)
+            && ends[at].end < written.end
+        {
+            held.tell(at, ends[at].end, *until);
+            *until = ends[at].end;
         }
     }
     drop(admin);
@@ -489,9 +526,9 @@ async fn read(
         .collect();
     if starts.is_empty() {
         if let Some(first) = first
-            && ends.values().all(|ends| first > ends.end)
+            && written.values().all(|ends| first > ends.end)
         {
-            let end = ends.values().map(|ends| ends.end).max().unwrap_or(0);
+            let end = written.values().map(|ends| ends.end).max().unwrap_or(0);
             let text = format!("offset {first} does not exist yet: the end offset is {end}");
             return Err(Failure::new(Exit::NotFound, text)
                 .next(
@@ -502,7 +539,7 @@ async fn read(
         return Ok(Exit::Ok);
     }
     if let Some(first) = first
-        && let Some(end) = ends
+        && let Some(end) = written
             .values()
             .map(|ends| ends.end)
             .max()
@@ -534,6 +571,8 @@ async fn read(
         if sink.is_done() {
             return Ok(Exit::Ok);
         }
+        held.watch(&env, &consumer);
+        stall.follow(&env, &consumer);
         // Positions count: the last records may be transaction markers or aborted, and are never returned.
         let finished: Vec<TopicPartition> = consumer
             .assignment()

@@ -45,11 +45,15 @@ pub(super) fn check(args: &Consume) -> Result<(), Failure> {
             "`ottla group share seek {group} --to start --topic TOPIC` sets where all workers start"
         );
         ("-o and --from-beginning", next)
-    } else if args.read_committed {
+    } else if args.read_committed || args.read_uncommitted {
+        let (option, level) = match args.read_committed {
+            true => ("--read-committed", "read_committed"),
+            false => ("--read-uncommitted", "read_uncommitted"),
+        };
         let next = format!(
-            "`ottla config set --group {group} share.isolation.level=read_committed` sets it for all workers"
+            "`ottla config set --group {group} share.isolation.level={level}` sets it for all workers"
         );
-        ("--read-committed", next)
+        (option, next)
     } else if args.filter.is_some() {
         let next = "a worker must acknowledge every record that it gets; leave out --share-group to search the topic";
         ("--filter", next.to_owned())

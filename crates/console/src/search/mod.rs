@@ -53,6 +53,8 @@ const REPORT_PERIOD: Duration = Duration::from_millis(100);
 const TAIL_PERIOD: Duration = Duration::from_millis(250);
 /// What a live tail has not read after this time is skipped.
 const TAIL_BUDGET: Duration = Duration::from_secs(1);
+/// A transaction that ends within this time is not reported as open.
+const COMMIT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// The offsets that are left in each partition: the first, and the end.
 type Cursor = BTreeMap<i32, (i64, i64)>;
@@ -69,8 +71,8 @@ struct Search {
     from: Option<String>,
     #[serde(default)]
     filter: String,
-    #[serde(default)]
-    read_committed: bool,
+    /// The default is true.
+    read_committed: Option<bool>,
     limit: usize,
     cursor: Option<Cursor>,
 }
@@ -89,6 +91,8 @@ struct Running {
     filter: Filter,
     registry: Option<Registry>,
     partitions: Vec<TopicPartition>,
+    /// The offset at which an open transaction ends the search, for each partition that has one.
+    held: BTreeMap<i32, i64>,
     lines: mpsc::Sender<Bytes>,
 }
 
@@ -116,6 +120,7 @@ pub(super) async fn start(
         filter,
         registry,
         partitions,
+        held: BTreeMap::new(),
         lines: lines.clone(),
     };
     tokio::task::spawn_local(async move {
@@ -139,8 +144,8 @@ pub(super) async fn start(
 impl Running {
     fn isolation(&self) -> Isolation {
         match self.search.read_committed {
-            true => Isolation::ReadCommitted,
-            false => Isolation::ReadUncommitted,
+            None | Some(true) => Isolation::ReadCommitted,
+            Some(false) => Isolation::ReadUncommitted,
         }
     }
 
@@ -165,7 +170,7 @@ impl Running {
     }
 
     /// The offsets to read, and the partitions that do not answer. Those keep their place in the cursor.
-    async fn ranges(&self, admin: &mut Admin<TokioEnv>) -> Result<(Cursor, Vec<i32>), Problem> {
+    async fn ranges(&mut self, admin: &mut Admin<TokioEnv>) -> Result<(Cursor, Vec<i32>), Problem> {
         let (
             Search {
                 order,
@@ -175,10 +180,16 @@ impl Running {
             },
             isolation,
         ) = (&self.search, self.isolation());
-        let range::Found { found, errors } =
-            range::ends_of_each(admin, &self.partitions, isolation).await;
+        let range::Found { mut found, errors } =
+            range::ends_of_each(admin, &self.partitions, Isolation::ReadUncommitted).await;
         if let Some((at, error)) = errors.first_key_value().filter(|_| found.is_empty()) {
             return Err(Failure::client(&format!("reading {at}"), error).into());
+        }
+        if isolation == Isolation::ReadCommitted {
+            let stable = range::stable(admin, &found, COMMIT_PATIENCE).await?;
+            let held = stable.iter().filter(|(at, it)| found[*at] != **it);
+            self.held = held.map(|(at, it)| (at.partition, it.end)).collect();
+            found = stable;
         }
         let mut first = BTreeMap::new();
         if let (Some(text), None) = (from, cursor) {
@@ -246,6 +257,7 @@ impl Running {
                     "left": count(&merge.cursor()),
                     "bytes": reader.bytes,
                     "missing": missing,
+                    "held": self.held,
                     "end": end,
                 });
                 self.send(&line).await;
@@ -281,6 +293,7 @@ impl Running {
             "skipped": skipped,
             "bytes": reader.bytes,
             "missing": missing,
+            "held": self.held,
         });
         self.send(&line).await;
         Ok(())

@@ -76,7 +76,7 @@ function useSearch(request) {
 
 export function Records({ topic, wishes }) {
   const { record, ...chosen } = wishes;
-  const { filter = "", order = "newest", partition = "", from = "", committed } = chosen;
+  const { filter = "", order = "newest", partition = "", from = "", uncommitted } = chosen;
   const path = ["topics", topic.topic, "records"];
   const change = (changes) => go(path, { ...chosen, filter: text, ...changes });
   const [text, setText] = useState(filter);
@@ -89,13 +89,14 @@ export function Records({ topic, wishes }) {
     order,
     from: (!isLive && from) || null,
     filter,
-    read_committed: Boolean(committed),
+    read_committed: !uncommitted,
   });
   const onSubmit = (event) => {
     event.preventDefault();
     if (text === filter) result.restart();
     else change({});
   };
+  const held = Object.entries(result.held ?? {}).map(([partition, offset]) => `offset ${offset} of partition ${partition}`);
   const href = (it) => link(path, { ...chosen, record: `${it.partition}@${it.offset}` });
   return html`<section class="card records">
       <form class="tools" role="search" onSubmit=${onSubmit}>
@@ -113,13 +114,15 @@ export function Records({ topic, wishes }) {
           ${topic.partitions.map((it) => html`<option value=${it.partition}>Partition ${it.partition}</option>`)}
         </select>
         ${!isLive && html`<${Seek} order=${order} from=${from} set=${(from) => change({ from })} />`}
-        <${Check} label="Only committed" value=${Boolean(committed)} set=${(isOn) => change({ committed: isOn ? 1 : null })} />
+        <${Check} label="Only committed" value=${!uncommitted} set=${(isOn) => change({ uncommitted: isOn ? null : 1 })} />
         <${Progress} ...${result} isLive=${isLive} hasFilter=${Boolean(filter)} />
       </div>
       ${hasHelp && html`<div class="help"><${Facts} of=${SYNTAX.map(([term, meaning]) => [html`<code>${term}</code>`, meaning])} /></div>`}
       ${result.error && html`<${ErrorNotice} error=${result.error} />`}
       ${result.missing?.length > 0 && html`<${Notice} tone="warn" title="These partitions have not answered, so their records may be missing: ${result.missing.join(", ")}" />`}
-      ${result.records.length > 0 ? html`<${Rows} records=${result.records} href=${href} />` : html`<${Nothing} ...${result} isLive=${isLive} isNarrowed=${Boolean(filter || from || partition || committed)} />`}
+      ${held.length > 0 && html`<${Notice} tone="warn" title="An open transaction hides the records from ${held.join(", ")}">
+        <p>They appear when it ends. To see them at once, turn off “Only committed”.</p><//>`}
+      ${result.records.length > 0 ? html`<${Rows} records=${result.records} href=${href} />` : html`<${Nothing} ...${result} isLive=${isLive} isNarrowed=${Boolean(filter || from || partition)} isCommitted=${!uncommitted} />`}
       ${!isLive && result.left > 0 && !result.isRunning && html`<footer>
         <span>${result.end === "time" ? "The search pauses after 10 seconds. " : ""}${number(result.left)} more to go through</span>
         <button class="small" onClick=${result.resume}>${result.end === "page" ? "Load more" : "Search on"}</button>
@@ -155,13 +158,14 @@ function Progress({ isRunning, isLive, hasFilter, found, searched, bytes: size, 
   </div>`;
 }
 
-function Nothing({ isRunning, isLive, isNarrowed, error, left }) {
+function Nothing({ isRunning, isLive, isNarrowed, isCommitted, error, left, searched, held }) {
   if (error) return null;
   if (isLive) return html`<${Empty} icon="timeline" title=${isRunning ? "Waiting for new records" : "Paused"}>Records appear here as they are produced.<//>`;
   if (isRunning) return html`<${Empty} icon="search" title="Searching…" />`;
   if (left !== 0) return html`<${Empty} icon="search" title="Nothing found so far" />`;
   if (isNarrowed) return html`<${Empty} icon="search" title="No record matches">A record must match all terms, unless <code>OR</code> stands between them. A field of JSON begins with a dot: <code>.status = paid</code><//>`;
-  return html`<${Empty} icon="topics" title="This topic has no records" />`;
+  const hasOthers = isCommitted && (searched > 0 || Object.keys(held ?? {}).length > 0);
+  return html`<${Empty} icon="topics" title=${hasOthers ? "This topic has no committed records" : "This topic has no records"} />`;
 }
 
 const Rows = ({ records, href, hasHeader = records.some((it) => it.matching_header) }) => html`<div class="scrolls" tabindex="0" role="group" aria-label="Records"><table aria-label="Records">
