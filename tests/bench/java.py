@@ -123,7 +123,7 @@ def measure(args, row, side):
     else:
         side.ask(args.ottla, f"topic delete {topic} --yes")
     if row.run is count_with_streams:
-        side.ask(args.ottla, f"topic delete {topic}-keys-repartition {topic}-counts-changelog --yes")
+        side.ask(args.ottla, f"topic delete {topic}-keys-repartition {topic}-counts-changelog --yes --force")
     return run
 
 

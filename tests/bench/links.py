@@ -68,7 +68,7 @@ def with_mirror(sites, records, trial):
             figure = copy(sites, records, [mirror])
         finally:
             mirror.kill()
-    sites.new.run("topic", "delete", *[it["topic"] for it in sites.new.ask("topic list")], "--yes")
+    sites.new.run("topic", "delete", *[it["topic"] for it in sites.new.ask("topic list")], "--yes", "--force")
     return figure
 
 

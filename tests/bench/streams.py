@@ -136,7 +136,7 @@ class Bench:
         if self.load != "restart" and side not in self.digests:
             self.digests[side] = self.digest(name)
             expect(f"the number of different results in {self.digests}", len(set(self.digests.values())), 1)
-        self.cluster.run("topic", "delete", *self.topics_of(name), "--yes")
+        self.cluster.run("topic", "delete", *self.topics_of(name), "--yes", "--force")
         shutil.rmtree(self.folder / name, ignore_errors=True)
         return part, figures
 

@@ -181,7 +181,7 @@ def unfit_topics_and_failed_tasks_are_found(broker: Broker) -> None:
     worker = Worker(broker, "--group", "doctor").start()
     worker.put("folder", source(broker.folder, "never"))
     worker.wait("folder", "FAILED")
-    broker.run("config", "set", "--topic", "doctor-offsets", "cleanup.policy=delete")
+    broker.run("config", "set", "--topic", "doctor-offsets", "cleanup.policy=delete", "--force")
     try:
         said = "it has passed: " + broker.run("doctor", "cluster", "--connect-url", worker.address)
     except subprocess.CalledProcessError as error:

@@ -374,9 +374,23 @@ export async function screens(site) {
       await site.sees("No transaction hangs");
       await site.ottla("produce ledger", "done\n");
       await site.visit("topics/ledger");
-      await site.table("Records", (rows) => assert.deepEqual(rows.map((it) => it[4]).sort(), ["done", "stray", "undone"]));
-      await site.click("Only committed", "checkbox");
       await site.shows("Records", [4], ["done"]);
+      await site.click("Only committed", "checkbox");
+      await site.table("Records", (rows) => assert.deepEqual(rows.map((it) => it[4]).sort(), ["done", "stray", "undone"]));
+    },
+
+    async "a setting that deletes records asks first"() {
+      await site.ottla("topic create drafts");
+      await site.ottla("produce drafts", "a\nb\n");
+      await site.visit("topics/drafts/settings");
+      await site.click("Change retention.ms");
+      await site.fill({ Value: "7" });
+      await site.click("Save");
+      await site.sees("drafts: up to 2 records");
+      assert.deepEqual((await site.ottla("topic describe drafts"))[0].configs, {});
+      await site.confirm("Delete records");
+      await until(async () => assert.deepEqual((await site.ottla("topic describe drafts"))[0].configs, { "retention.ms": "7" }));
+      await site.ottla("topic delete drafts --yes");
     },
 
     async "keys do what the mouse does"() {

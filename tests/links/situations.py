@@ -57,7 +57,8 @@ def changes(sites):
     sites.reports("replaced-0", "has a new one")
     expect("the copy of a deleted topic", len(records(new, "replaced")), 100)
     says(new.run("link", "promote", "old", "replaced", "--unfenced", code=7), "replaced")
-    new.run("topic", "delete", "replaced", "--yes")
+    says(new.run("topic", "delete", "replaced", "--yes", code=7), "the link old")
+    new.run("topic", "delete", "replaced", "--yes", "--force")
     sites.expect_copied("replaced", 200)
 
     if not sites.is_kafka:

@@ -211,14 +211,14 @@ fn source(number: i8) -> &'static str {
     }
 }
 
-/// The new value of each key; `None` resets it. Milliseconds may be written as a duration: `retention.ms=7d`.
+/// The new value of each key; `None` resets it.
+pub type Changes = BTreeMap<String, Option<String>>;
+
+/// The changes of a command. Milliseconds may be written as a duration: `retention.ms=7d`.
 ///
 /// # Errors
 /// A key is named twice.
-pub fn changes(
-    set: &[(String, String)],
-    unset: &[String],
-) -> Result<BTreeMap<String, Option<String>>, Failure> {
+pub fn changes(set: &[(String, String)], unset: &[String]) -> Result<Changes, Failure> {
     let value = |key: &str, value: &str| match when::duration_ms(value) {
         // A plain number is in milliseconds here.
         Ok(ms) if key.ends_with(".ms") && value.parse::<i64>().is_err() => ms.to_string(),
@@ -236,23 +236,27 @@ pub fn changes(
     Ok(changes)
 }
 
-/// Changes settings. The first refusal fails.
+/// Changes the settings of a resource. Call [`crate::stakes::at_stake`] first.
 pub async fn apply(
     admin: &mut Admin<TokioEnv>,
-    changes: &[(Resource, Vec<(String, ConfigChange)>)],
+    resource: &Resource,
+    changes: &Changes,
     what: &str,
     dry_run: bool,
 ) -> Result<()> {
     let what = format!("changing the settings of {what}");
-    let kind = changes.first().map(|(resource, _)| resource.kind);
-    let keys = changes.iter().flat_map(|(_, changes)| changes);
-    let keys: Vec<&str> = keys.map(|(key, _)| key.as_str()).collect();
     let failed = |error: client::Error| {
-        let keys = keys.iter().copied();
-        refused(&what, kind.unwrap_or(ResourceKind::Topic), &error, keys)
+        let keys = changes.keys().map(String::as_str);
+        refused(&what, resource.kind, &error, keys)
     };
+    let wire = changes.iter().map(|(key, value)| {
+        let change = value
+            .clone()
+            .map_or(ConfigChange::Delete, ConfigChange::Set);
+        (key.clone(), change)
+    });
     for (_, result) in admin
-        .alter_configs(changes, dry_run)
+        .alter_configs(&[(resource.clone(), wire.collect())], dry_run)
         .await
         .map_err(failed)?
     {

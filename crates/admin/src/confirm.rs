@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use crate::connect::Deadline;
 use crate::exit::{Exit, Failure, Tally};
 use crate::output::{self, Lines, Output, Row, tell};
+use crate::stakes::Stakes;
 
 #[derive(Clone, Debug, Args)]
 pub struct Consent {
@@ -53,6 +54,18 @@ impl Consent {
         }
     }
 
+    /// Whether to make a change that may be harmless. It asks only if records are at stake, and shows them even with `--yes`.
+    pub async fn to_lose(&self, stakes: &Stakes, deadline: &Deadline) -> Result<bool> {
+        if stakes.losses.is_empty() {
+            return Ok(!self.dry_run);
+        }
+        let plan = stakes.plan();
+        if self.yes || self.dry_run {
+            tell!("{}", Lines(plan.trim_end()));
+        }
+        self.to(&plan, deadline).await
+    }
+
     /// Prints what was done. Whoever has just confirmed the same table on this terminal reads "done" instead.
     pub fn report<R: Row>(&self, output: Output, rows: &[R], tally: &Tally) -> Result<()> {
         let is_known = self.was_asked.get() && tally.exit() == Exit::Ok;
@@ -60,6 +73,29 @@ impl Consent {
             return output::value(output, &(), "done");
         }
         output::outcome(output, rows)
+    }
+}
+
+/// The consent for a command that can take a topic, or its records, from a part that needs it.
+#[derive(Clone, Debug, Args)]
+pub struct Forcible {
+    #[command(flatten)]
+    pub consent: Consent,
+    /// Go ahead even if the cluster or a running application needs the topic.
+    #[arg(long)]
+    force: bool,
+}
+
+impl Forcible {
+    /// Fails if a topic is needed. `--yes` does not override that, because scripts always give it.
+    pub fn check(&self, stakes: &Stakes) -> Result<(), Failure> {
+        if !self.force && !self.consent.dry_run {
+            return stakes.check_needs();
+        }
+        for need in &stakes.needs {
+            tell!("warning: {need}");
+        }
+        Ok(())
     }
 }
 

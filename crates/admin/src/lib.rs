@@ -11,6 +11,7 @@
 //! | `settings_file`, `text_file` | files that people write |
 //! | `formats`, `input`, `internal_topics` | records as text |
 //! | `acl`, `cluster`, `config`, `group`, `link`, `quota`, `topic`, `txn`, `user` | operations that several crates use |
+//! | `stakes` | the records that an action would destroy, and the topics that must stay |
 //! | `schemas` | the schema registry of a command, and records that have a schema |
 //! | `ids`, `process`, `owner` | random ids; the limit on open files; the user who writes into a data directory |
 
@@ -51,6 +52,7 @@ pub mod quota;
 pub mod range;
 pub mod schemas;
 pub mod settings_file;
+pub mod stakes;
 pub mod stderr;
 pub mod text_file;
 pub mod topic;

@@ -10,6 +10,8 @@ pub(super) struct Problem {
     pub status: StatusCode,
     message: String,
     next: Option<String>,
+    /// The records that the request would delete. It must be repeated with `confirmed`.
+    stakes: Vec<String>,
 }
 
 impl Problem {
@@ -18,11 +20,21 @@ impl Problem {
             status,
             message: message.into(),
             next: None,
+            stakes: Vec::new(),
         }
     }
 
     pub fn invalid(why: impl ToString) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, why.to_string())
+    }
+
+    pub fn unconfirmed(stakes: Vec<String>) -> Problem {
+        let why = "nothing was changed: this deletes records, and needs confirmation";
+        Problem {
+            stakes,
+            ..Problem::new(StatusCode::CONFLICT, why)
+                .next("repeat the request with \"confirmed\": true")
+        }
     }
 
     pub fn next(mut self, next: &str) -> Problem {
@@ -31,7 +43,12 @@ impl Problem {
     }
 
     pub fn json(&self) -> Value {
-        json!({ "status": self.status.as_u16(), "error": self.message, "next": self.next })
+        let mut json =
+            json!({ "status": self.status.as_u16(), "error": self.message, "next": self.next });
+        if !self.stakes.is_empty() {
+            json["stakes"] = json!(self.stakes);
+        }
+        json
     }
 }
 
@@ -55,6 +72,7 @@ impl From<Failure> for Problem {
             message: failure.message,
             // Advice about an option of a command is of no use in a browser.
             next: failure.next.filter(|it| !it.contains("`--")),
+            stakes: Vec::new(),
         }
     }
 }

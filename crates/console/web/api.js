@@ -7,9 +7,9 @@ const TOKEN = "ottla-token";
 const PATIENCE = 10;
 
 export class Problem extends Error {
-  constructor({ status, error, next }) {
+  constructor({ status, error, next, stakes }) {
     super(error);
-    Object.assign(this, { status, next, isTemporary: [0, 404, 429, 503].includes(status) });
+    Object.assign(this, { status, next, stakes, isTemporary: [0, 404, 429, 503].includes(status) });
   }
 }
 

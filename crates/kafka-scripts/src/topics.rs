@@ -1,8 +1,10 @@
 //! `kafka-topics.sh`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::arguments::whole_name;
+use admin::output::tell;
+use admin::stakes::needs;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{ArgGroup, Parser};
 use client::admin::{ConfigEntry, NewTopic, Reassignment, Resource, TopicRef};
@@ -113,12 +115,7 @@ impl Script for Topics {
                         .await?;
                 }
             } else {
-                let names = Vec::from_iter(topics.into_iter().map(|it| TopicRef::Name(it.name)));
-                admin
-                    .delete_topics(&names)
-                    .await?
-                    .into_iter()
-                    .try_for_each(|it| it.1)?;
+                self.delete(admin, topics).await?;
             }
             Ok(())
         })
@@ -170,6 +167,20 @@ impl Topics {
             }
         }
         Ok(())
+    }
+
+    /// A pattern passes over the topics that a part of the system needs. Their own names delete them, as in Kafka.
+    async fn delete(&self, admin: &mut Admin<TokioEnv>, topics: Vec<Topic>) -> Result<()> {
+        let mut names = BTreeSet::from_iter(topics.into_iter().map(|it| it.name));
+        let mut matched = names.clone();
+        matched.retain(|it| self.id().is_none() && self.topic.as_deref() != Some(it.as_str()));
+        for need in needs::of_topics(admin, &matched).await {
+            tell!("Not deleted: {need}. To delete it, give its exact name.");
+            names.remove(&need.topic);
+        }
+        let names = Vec::from_iter(names.into_iter().map(TopicRef::Name));
+        let results = admin.delete_topics(&names).await?;
+        Ok(results.into_iter().try_for_each(|it| it.1)?)
     }
 
     fn assignment(&self) -> Result<Vec<Vec<i32>>> {

@@ -25,6 +25,7 @@ mod program;
 mod queues;
 mod schemas;
 mod scripts;
+mod stakes;
 mod streams;
 mod terminal;
 mod traces;

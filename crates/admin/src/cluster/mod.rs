@@ -6,6 +6,8 @@ pub mod health;
 pub mod journals;
 pub mod nodes;
 
+use std::time::Duration;
+
 use client::{Admin, Repeat};
 use env::{Clock, Either, Env as _, race};
 use env_tokio::TokioEnv;
@@ -25,8 +27,19 @@ pub async fn if_answered<T>(
     admin: &mut Admin<TokioEnv>,
     ask: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> client::Result<T>,
 ) -> Option<T> {
+    if_answered_within(admin, Duration::MAX, ask).await
+}
+
+/// The same, and it waits no longer than `patience`.
+pub async fn if_answered_within<T>(
+    admin: &mut Admin<TokioEnv>,
+    patience: Duration,
+    ask: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> client::Result<T>,
+) -> Option<T> {
     let clock = *admin.cluster().env().clock();
-    let late = clock.mono().after(admin.cluster().options().timeout / 3);
+    let late = clock
+        .mono()
+        .after(patience.min(admin.cluster().options().timeout / 3));
     match race(ask(admin), clock.sleep_until(late)).await {
         Either::First(answer) => answer.ok(),
         Either::Second(()) => {

@@ -6,6 +6,7 @@ use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Output, counted, rows, table, tell};
+use admin::stakes::{Action, at_stake};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::admin::Reassignment;
@@ -218,13 +219,15 @@ async fn elect(
     }
     // Only an unclean election can lose something.
     if args.unclean || args.consent.dry_run {
-        let loss = if args.unclean {
-            "; committed records can be lost"
-        } else {
-            ""
+        let (loss, losses) = match args.unclean {
+            true => (
+                "; committed records can be lost",
+                at_stake(admin, Action::ElectUnclean(&wanted)).await.plan(),
+            ),
+            false => ("", String::new()),
         };
         let plan = format!(
-            "{} will get a leader{loss}:\n{}",
+            "{} will get a leader{loss}:\n{}{losses}",
             counted(rows.len(), "partition"),
             table(output, &rows)
         );

@@ -3,19 +3,19 @@
 pub mod explain;
 mod lint;
 
-use std::collections::BTreeMap;
-
 use admin::arguments::key_value;
 use admin::completion;
-use admin::config::{Setting, apply, changes, entries, suggestion};
-use admin::connect::Connect;
+use admin::config::{Changes, Setting, apply, changes, entries, suggestion};
+use admin::confirm::Forcible;
+use admin::connect::{Connect, Deadline};
 use admin::exit::{Exit, Failure};
 use admin::output::{self, Output, counted, rows, tell};
+use admin::stakes::{Action, at_stake};
 use admin::topic::show::replication;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::Admin;
-use client::admin::{ConfigChange, Resource, ResourceKind};
+use client::admin::{Resource, ResourceKind};
 use env_tokio::TokioEnv;
 use metadata::configs::{self, MIN_INSYNC_REPLICAS, Scope};
 use protocol::Str;
@@ -135,7 +135,7 @@ struct Get {
     set_only: bool,
 }
 
-/// Change settings of a running cluster.
+/// Change settings of a running cluster. If that deletes records, it shows how many, and asks.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -155,12 +155,11 @@ struct Set {
         add = completion::settings("=")
     )]
     settings: Vec<(String, String)>,
-    /// Only let the broker check the request.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    approval: Forcible,
 }
 
-/// Reset settings of a running cluster to their defaults.
+/// Reset settings of a running cluster to their defaults. If that deletes records, it shows how many, and asks.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -174,9 +173,8 @@ struct Unset {
     owner: Owner,
     #[arg(value_name = "KEY", required = true, add = completion::settings(""))]
     keys: Vec<String>,
-    /// Only let the broker check the request.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    approval: Forcible,
 }
 
 rows! {
@@ -211,11 +209,11 @@ pub fn run(args: &Config, output: Output) -> Result<Exit> {
                 let levels = changes.values_mut().flatten();
                 levels.for_each(|it| it.make_ascii_uppercase());
             }
-            change(args, &set.owner, changes, set.dry_run, output)
+            change(args, &set.owner, changes, &set.approval, output)
         }
         Command::Unset(unset) => {
             let changes = changes(&[], &unset.keys)?;
-            change(args, &unset.owner, changes, unset.dry_run, output)
+            change(args, &unset.owner, changes, &unset.approval, output)
         }
     }
 }
@@ -260,14 +258,15 @@ async fn get(admin: &mut Admin<TokioEnv>, args: &Get) -> Result<Vec<Setting>> {
 fn change(
     args: &Config,
     owner: &Owner,
-    changes: BTreeMap<String, Option<String>>,
-    dry_run: bool,
+    changes: Changes,
+    approval: &Forcible,
     output: Output,
 ) -> Result<Exit> {
     let what = owner.to_string();
-    args.connect.ask(async |admin, _| {
-        apply_and_tell(admin, owner.resource(), &changes, &what, dry_run).await
+    args.connect.ask(async |admin, deadline| {
+        apply_and_tell(admin, owner.resource(), &changes, &what, approval, deadline).await
     })?;
+    let dry_run = approval.consent.dry_run;
     let changed: Vec<Changed> = changes
         .into_iter()
         .map(|(key, value)| Changed {
@@ -281,13 +280,15 @@ fn change(
     Ok(Exit::Ok)
 }
 
-/// Changes settings. For a topic, it prints the value in effect after a reset, and warns of settings that need more replicas.
+/// Changes settings, and asks first if that deletes records. For a topic, it prints the value in effect after a reset,
+/// and warns of settings that need more replicas.
 pub(crate) async fn apply_and_tell(
     admin: &mut Admin<TokioEnv>,
     resource: Resource,
-    changes: &BTreeMap<String, Option<String>>,
+    changes: &Changes,
     what: &str,
-    dry_run: bool,
+    approval: &Forcible,
+    deadline: &Deadline,
 ) -> Result<()> {
     let (topic, is_topic) = (resource.name.clone(), resource.kind == ResourceKind::Topic);
     // Right after the change, a broker may still answer with the old value. The notes are no reason to fail.
@@ -297,13 +298,14 @@ pub(crate) async fn apply_and_tell(
             .await
             .unwrap_or_default();
     }
-    let wire = changes.iter().map(|(key, value)| {
-        let change = value
-            .clone()
-            .map_or(ConfigChange::Delete, ConfigChange::Set);
-        (key.clone(), change)
-    });
-    apply(admin, &[(resource, wire.collect())], what, dry_run).await?;
+    // Nobody should confirm what the broker then refuses.
+    apply(admin, &resource, changes, what, true).await?;
+    let action = Action::Configure(std::slice::from_ref(&resource), changes);
+    let stakes = deadline.suspended(at_stake(admin, action)).await;
+    approval.check(&stakes)?;
+    if approval.consent.to_lose(&stakes, deadline).await? {
+        apply(admin, &resource, changes, what, false).await?;
+    }
     for setting in &before {
         if changes.get(&setting.key) == Some(&None) {
             tell_reset(&topic, setting);

@@ -9,6 +9,8 @@ use admin::exit::{Exit, Failure, Tally};
 use admin::group::change::has_members;
 use admin::group::share::SHARE;
 use admin::output::{self, Lines, Output, counted, lines, rows, tell};
+use admin::stakes::needs::is_of_application;
+use admin::stakes::{Action, at_stake};
 use admin::topic::list;
 use anyhow::Result;
 use clap::Args;
@@ -17,13 +19,6 @@ use client::{Admin, Topic};
 use env_tokio::TokioEnv;
 use protocol::Str;
 use types::ErrorCode;
-
-const SUFFIXES: [&str; 4] = [
-    "-changelog",
-    "-repartition",
-    "-subscription-registration-topic",
-    "-subscription-response-topic",
-];
 
 const AFTERWARDS: &str = "Inputs and outputs stay. The next start processes all input again, and repeats its results.
 Instances of ottla-streams clear their local state by themselves. For Kafka Streams, delete the application's folder in `state.dir` on each machine.";
@@ -81,9 +76,13 @@ pub(super) async fn reset(
     let group_row = has_group.then(|| row("group", &id));
     let topic_rows = topics.iter().map(|it| row("topic", &it.name));
     let planned: Vec<_> = group_row.clone().into_iter().chain(topic_rows).collect();
+    let stakes = deadline
+        .suspended(at_stake(admin, Action::Delete(&topics)))
+        .await;
     let plan =
         lines!("Application {id} will lose its offsets and its state. These will be deleted:\n")
-            + &output::table(Output::Table, &planned);
+            + &output::table(Output::Table, &planned)
+            + &stakes.plan();
     if !args.consent.to(&plan, deadline).await? {
         output::list(output, &planned)?;
         return Ok(Exit::Ok);
@@ -140,7 +139,7 @@ async fn has_stopped_group(
 async fn internal_topics(admin: &mut Admin<TokioEnv>, args: &Reset) -> Result<Vec<Topic>> {
     let id = &args.application;
     let mut topics = list(admin).await?;
-    topics.retain(|it| is_internal(&it.name, id));
+    topics.retain(|it| is_of_application(&it.name, id));
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     if !args.topic.is_empty() {
         let is_known = |name: &&String| topics.iter().any(|it| it.name == name.as_str());
@@ -156,7 +155,9 @@ async fn internal_topics(admin: &mut Admin<TokioEnv>, args: &Reset) -> Result<Ve
     let groups = admin.list_groups(&[], &[]).await;
     for group in groups.map_err(|error| Failure::client("listing groups", &error))? {
         let other = &group.group_id;
-        let shared = topics.iter().filter(|it| is_internal(&it.name, other));
+        let shared = topics
+            .iter()
+            .filter(|it| is_of_application(&it.name, other));
         let names: Vec<_> = shared.map(|it| it.name.to_string()).collect();
         if other.len() > id.len() && !names.is_empty() {
             let (count, names) = (counted(names.len(), "topic"), names.join(", "));
@@ -166,11 +167,6 @@ async fn internal_topics(admin: &mut Admin<TokioEnv>, args: &Reset) -> Result<Ve
         }
     }
     Ok(topics)
-}
-
-fn is_internal(topic: &str, application: &str) -> bool {
-    let rest = (topic.strip_prefix(application)).and_then(|it| it.strip_prefix('-'));
-    rest.is_some_and(|rest| SUFFIXES.iter().any(|suffix| rest.ends_with(suffix)))
 }
 
 fn is_missing(error: &client::Error) -> bool {

@@ -7,8 +7,11 @@ use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
 use admin::link::Survey;
 use admin::output::{self, command, counted, lines, rows, some, table, tell};
+use admin::stakes::{self, Stakes, at_stake, can_destroy};
 use anyhow::Result;
 use clap::Args;
+use client::Topic;
+use client::admin::Resource;
 use metadata::links::{Action, Definition, ItemState};
 use protocol::{OttlaAlterLinkRequest, Str};
 
@@ -39,6 +42,8 @@ pub(super) struct Create {
 }
 
 /// Change what a link copies, or how. Topics that it copies already stay.
+///
+/// If a setting for the copies deletes records, it shows how many, and asks.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -52,6 +57,8 @@ pub(super) struct Alter {
     /// Remove a setting, as `ottla link status` names it.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 #[derive(Debug, Args)]
@@ -255,7 +262,44 @@ pub(super) async fn alter(session: &mut Session<'_>, args: &Alter) -> Result<Exi
             .next("`ottla link alter --help` lists the settings")
             .into());
     }
-    change(session, &args.name, changes).await
+    let order = OttlaAlterLinkRequest {
+        settings: changes,
+        validate_only: true,
+        ..request(Action::Alter, &args.name, &[])
+    };
+    session.order(&order).await?;
+    let deadline = session.deadline;
+    let stakes = deadline.suspended(stakes_of(session, args)).await?;
+    if args.consent.to_lose(&stakes, deadline).await? {
+        return change(session, &args.name, order.settings).await;
+    }
+    let survey = session.survey().await?;
+    output::list(session.output, &[survey.status(survey.link(&args.name)?)])?;
+    Ok(Exit::Ok)
+}
+
+async fn stakes_of(session: &mut Session<'_>, args: &Alter) -> Result<Stakes> {
+    let survey = session.survey().await?;
+    let own = &survey.link(&args.name)?.link.definition.topic_settings;
+    let mut unset = args.unset.iter().filter_map(|it| it.strip_prefix("topic."));
+    let copies = copies(session, &survey, &args.name).await?;
+    let resources = Vec::from_iter(copies.iter().map(|it| Resource::topic(it.name.clone())));
+    let set = args.settings.topic_config.iter().cloned();
+    let changes = set.map(|(key, value)| (key, Some(value))).collect();
+    let action = match unset.any(|key| can_destroy(key) && own.contains_key(key)) {
+        true => stakes::Action::FollowSource(&copies),
+        false => stakes::Action::Configure(&resources, &changes),
+    };
+    Ok(at_stake(session.admin, action).await)
+}
+
+/// The topics that a link still copies.
+async fn copies(session: &mut Session<'_>, survey: &Survey, link: &str) -> Result<Vec<Topic>> {
+    let linked = &survey.link(link)?.topics;
+    let mut topics = admin::topic::list(session.admin).await?;
+    topics
+        .retain(|topic| (linked.get(&topic.name)).is_some_and(|it| !it.linked.phase.is_switched()));
+    Ok(topics)
 }
 
 pub(super) async fn forward(session: &mut Session<'_>, args: &Forward) -> Result<Exit> {
@@ -299,6 +343,9 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
     session.order(&order).await?;
     let survey = session.survey().await?;
     let link = survey.link(&args.name)?;
+    let topics = copies(session, &survey, &args.name).await?;
+    let counting = at_stake(session.admin, stakes::Action::Delete(&topics));
+    let losses = session.deadline.suspended(counting).await.plan();
     let copies = link
         .topics
         .iter()
@@ -325,7 +372,10 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
     }
     if args
         .consent
-        .to(&format!("This deletes the {plan}"), session.deadline)
+        .to(
+            &format!("This deletes the {plan}{losses}"),
+            session.deadline,
+        )
         .await?
     {
         order.validate_only = false;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use admin::completion;
-use admin::confirm::Consent;
+use admin::confirm::Forcible;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Cell, Output, Size, Time, counted, rows, tell};
 use admin::range::{self, Point};
+use admin::stakes::{Action, Stakes, at_stake};
 use admin::topic::{find, list, partitions_of};
 use anyhow::Result;
 use clap::Args;
@@ -17,11 +18,9 @@ use env_tokio::TokioEnv;
 use jiff::Timestamp;
 use types::{ErrorCode, Offset};
 
-/// The topic with the committed offsets of all groups.
-const OFFSETS: &str = "__consumer_offsets";
-const OFFSETS_LOST: &str = "all groups lose their committed offsets";
-
 /// Delete topics with all their records. Shows what will be lost, and asks.
+///
+/// It refuses a topic that the cluster, Connect, a stream application, a share group or a link needs.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -37,7 +36,7 @@ pub(super) struct Delete {
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
-    consent: Consent,
+    approval: Forcible,
 }
 
 /// Delete the records of a topic that come before an offset or a time.
@@ -59,7 +58,7 @@ pub(super) struct Trim {
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
     #[command(flatten)]
-    consent: Consent,
+    approval: Forcible,
 }
 
 rows! {
@@ -120,11 +119,12 @@ pub(super) async fn delete(
         output::outcome::<Deleted>(output, &[])?;
         return Ok(tally.exit());
     }
-    let rows = contents(admin, &topics, args.consent.dry_run).await?;
-    if !args.consent.to(&plan(&rows), deadline).await? {
-        if rows.iter().any(|row| row.topic == OFFSETS) {
-            tell!("{OFFSETS}: {OFFSETS_LOST}");
-        }
+    let stakes = deadline
+        .suspended(at_stake(admin, Action::Delete(&topics)))
+        .await;
+    args.approval.check(&stakes)?;
+    let rows = contents(admin, &topics, &stakes, args.approval.consent.dry_run).await?;
+    if !args.approval.consent.to(&plan(&rows), deadline).await? {
         output::list(output, &rows)?;
         return Ok(tally.exit());
     }
@@ -152,8 +152,8 @@ pub(super) async fn delete(
             deleted.push(row.clone());
         }
     }
-    args.consent.report(output, &deleted, &tally)?;
-    if args.consent.yes && output.is_text() && !deleted.is_empty() {
+    args.approval.consent.report(output, &deleted, &tally)?;
+    if args.approval.consent.yes && output.is_text() && !deleted.is_empty() {
         tell!("deleted {}", counted(deleted.len(), "topic"));
     }
     Ok(tally.exit())
@@ -164,25 +164,24 @@ pub(super) async fn delete(
 async fn contents(
     admin: &mut Admin<TokioEnv>,
     topics: &[Topic],
+    stakes: &Stakes,
     dry_run: bool,
 ) -> Result<Vec<Deleted>> {
     let mut partitions = Vec::new();
     for topic in topics {
         partitions.extend(partitions_of(topic, &[])?);
     }
-    let ends = range::ends_of_each(admin, &partitions, Isolation::ReadUncommitted).await;
-    let answered: Vec<TopicPartition> = ends.found.keys().cloned().collect();
+    let has_answered = |at: &TopicPartition| !stakes.unanswered.contains_key(at);
+    let answered = Vec::from_iter(partitions.iter().filter(|at| has_answered(at)).cloned());
     let newest = range::newest(admin, &answered).await;
     let sizes = sizes(admin, &partitions).await?;
-    for (at, error) in &ends.errors {
+    for (at, error) in &stakes.unanswered {
         tell!("ottla: the contents of {at} are unknown: {error}");
     }
     let mut rows = Vec::new();
     for topic in topics {
         let all = || partitions.iter().filter(|at| at.topic == topic.name);
-        let records = |at| ends.found.get(at).map(|ends| ends.end - ends.start);
-        let is_known =
-            |at: &TopicPartition| ends.found.contains_key(at) && !newest.errors.contains_key(at);
+        let is_known = |at: &TopicPartition| has_answered(at) && !newest.errors.contains_key(at);
         let last = all().filter_map(|at| newest.found.get(at)).copied().max();
         rows.push(Deleted {
             topic: topic.name.to_string(),
@@ -192,7 +191,7 @@ async fn contents(
                 .map(|at| sizes.get(at).copied())
                 .sum::<Option<u64>>()
                 .map(Size),
-            records: all().map(records).sum(),
+            records: stakes.records_of(&topic.name),
             last_timestamp: last.filter(|_| all().all(is_known)).map(Time),
             dry_run,
         });
@@ -211,9 +210,6 @@ fn plan(rows: &[Deleted]) -> String {
                 .map(|at| format!("last record {}", at.cell())),
         );
         plan.push_str(&format!("  {}: {}\n", row.topic, parts.join(", ")));
-        if row.topic == OFFSETS {
-            plan.push_str(&format!("    {OFFSETS_LOST}\n"));
-        }
     }
     plan
 }
@@ -274,10 +270,14 @@ pub(super) async fn trim(
             start_before,
             start: *start,
             removed: start - start_before,
-            dry_run: args.consent.dry_run,
+            dry_run: args.approval.consent.dry_run,
         }
     };
     let mut rows: Vec<Trimmed> = before.iter().map(row).collect();
+    let stakes = deadline
+        .suspended(at_stake(admin, Action::Trim(&before)))
+        .await;
+    args.approval.check(&stakes)?;
     let total: i64 = rows.iter().map(|row| row.removed).sum();
     let plan = format!(
         "{} of topic {} will be deleted:\n{}",
@@ -285,7 +285,8 @@ pub(super) async fn trim(
         args.topic,
         output::table(Output::Table, &rows)
     );
-    if !args.consent.to(&plan, deadline).await? {
+    let is_harmless = stakes.losses.is_empty() && !args.approval.consent.dry_run;
+    if !is_harmless && !args.approval.consent.to(&plan, deadline).await? {
         output::list(output, &rows)?;
         rows.iter().for_each(|_| tally.done());
         return Ok(tally.exit());
@@ -314,6 +315,6 @@ pub(super) async fn trim(
         }
         None => false,
     });
-    args.consent.report(output, &rows, &tally)?;
+    args.approval.consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
 }

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use admin::arguments::key_value;
 use admin::completion;
-use admin::connect::Connect;
+use admin::confirm::Forcible;
+use admin::connect::{Connect, Deadline};
 use admin::exit::{self, Exit, Failure, Tally};
 use admin::output::{self, Output, rows};
 use admin::topic::{find, list};
@@ -83,7 +84,7 @@ struct Create {
     dry_run: bool,
 }
 
-/// Change the settings of a topic.
+/// Change the settings of a topic. If that deletes records, it shows how many, and asks.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -109,9 +110,8 @@ struct Alter {
     /// Reset a key to its default. Can be given several times.
     #[arg(long, value_name = "KEY", add = completion::settings(""))]
     unset: Vec<String>,
-    /// Only let the broker check the request.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    approval: Forcible,
 }
 
 /// Add partitions to a topic. New records of a key may then go to another partition than its old ones.
@@ -178,7 +178,7 @@ pub fn run(args: &TopicArgs, output: Output) -> Result<Exit> {
             Command::Create(create) => self::create(admin, create, output).await,
             Command::List(list) => show::list(admin, list, output).await,
             Command::Describe(describe) => show::describe(admin, describe, output).await,
-            Command::Alter(alter) => self::alter(admin, alter, output).await,
+            Command::Alter(alter) => self::alter(admin, alter, output, deadline).await,
             Command::Delete(delete) => delete::delete(admin, delete, output, deadline).await,
             Command::AddPartitions(add) => add_partitions(admin, add, output).await,
             Command::Trim(trim) => delete::trim(admin, trim, output, deadline).await,
@@ -261,12 +261,18 @@ async fn create(admin: &mut Admin<TokioEnv>, args: &Create, output: Output) -> R
     Ok(tally.exit())
 }
 
-async fn alter(admin: &mut Admin<TokioEnv>, args: &Alter, output: Output) -> Result<Exit> {
+async fn alter(
+    admin: &mut Admin<TokioEnv>,
+    args: &Alter,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
     let changes = admin::config::changes(&args.set, &args.unset)?;
     let resource = Resource::topic(args.topic.as_str());
     let what = format!("topic {}", args.topic);
-    if let Err(error) = config::apply_and_tell(admin, resource, &changes, &what, args.dry_run).await
-    {
+    let applied =
+        config::apply_and_tell(admin, resource, &changes, &what, &args.approval, deadline);
+    if let Err(error) = applied.await {
         return Err(match exit::of(&error) {
             // This prints a similar name.
             Some(Exit::NotFound) => {
@@ -283,7 +289,7 @@ async fn alter(admin: &mut Admin<TokioEnv>, args: &Alter, output: Output) -> Res
     let altered = Altered {
         topic: args.topic.clone(),
         changes,
-        dry_run: args.dry_run,
+        dry_run: args.approval.consent.dry_run,
     };
     output::list(output, &[altered])?;
     Ok(Exit::Ok)

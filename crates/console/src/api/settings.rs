@@ -1,9 +1,8 @@
 //! The settings of a topic or a broker.
 
-use std::collections::BTreeMap;
-
 use admin::config;
-use client::admin::{ConfigChange, Resource};
+use admin::stakes::{Action, at_stake};
+use client::admin::Resource;
 use metadata::configs::{self, Scope};
 use serde_json::json;
 
@@ -41,22 +40,21 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     Ok(rows.collect())
 }
 
-/// A `value` of null resets the key.
+/// A `value` of null resets the key. A change that deletes records needs `confirmed`.
 pub(super) async fn change(call: Call<'_>) -> Answer {
     let (resource, _, what) = owner(&call)?;
     let key = call.text("key")?;
-    let changes: BTreeMap<_, _> = match call.take::<Option<String>>("value")? {
+    let changes = match call.take::<Option<String>>("value")? {
         Some(value) => config::changes(&[(key, value)], &[])?,
         None => config::changes(&[], &[key])?,
     };
-    let wire = changes.iter().map(|(key, value)| {
-        (
-            key.clone(),
-            value
-                .clone()
-                .map_or(ConfigChange::Delete, ConfigChange::Set),
-        )
-    });
-    config::apply(call.admin, &[(resource, wire.collect())], &what, false).await?;
+    config::apply(call.admin, &resource, &changes, &what, true).await?;
+    let action = Action::Configure(std::slice::from_ref(&resource), &changes);
+    let stakes = at_stake(call.admin, action).await;
+    stakes.check_needs()?;
+    if !stakes.losses.is_empty() && call.take::<Option<bool>>("confirmed")? != Some(true) {
+        return Err(Problem::unconfirmed(stakes.lines()));
+    }
+    config::apply(call.admin, &resource, &changes, &what, false).await?;
     Ok(json!(changes))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::cluster::health::is_damaged;
 use admin::exit::Tally;
+use admin::stakes::{Action, at_stake};
 use admin::topic::show::replication;
 use admin::topic::sizes::sizes;
 use admin::{config, range, topic};
@@ -127,8 +128,18 @@ pub(super) async fn add_partitions(call: Call<'_>) -> Answer {
 
 /// By its id: a topic that was created again since the user looked must stay.
 pub(super) async fn delete(call: Call<'_>) -> Answer {
-    let (topic, what) = (TopicRef::Id(call.parse("id")?), "deleting the topic");
-    for (_, result) in call.admin.delete_topics(&[topic]).await.when(what)? {
+    let (id, what) = (call.parse("id")?, "deleting the topic");
+    let mut topics = topic::list(call.admin).await?;
+    topics.retain(|it| it.id == id);
+    at_stake(call.admin, Action::Delete(&topics))
+        .await
+        .check_needs()?;
+    for (_, result) in call
+        .admin
+        .delete_topics(&[TopicRef::Id(id)])
+        .await
+        .when(what)?
+    {
         result.when(what)?;
     }
     Ok(json!({}))

@@ -3,7 +3,7 @@
 import { post, useQuery } from "../api.js";
 import { bytes, duration } from "../format.js";
 import { useState } from "../vendor/hooks.js";
-import { Badge, Card, Check, Empty, Facts, Field, html, Loaded, sentence, useForm } from "./basics.js";
+import { Badge, Card, Check, Empty, Facts, Field, html, Loaded, Notice, sentence, useForm } from "./basics.js";
 import { FormDialog, Opens } from "./dialog.js";
 import { actions, Table } from "./table.js";
 
@@ -39,10 +39,27 @@ function shownValue({ key, value }) {
 function Change({ owner, setting, close }) {
   const { key, source, valid } = setting;
   const [form, bind] = useForm({ value: setting.value === "[hidden]" ? "" : (setting.value ?? "") });
-  const submit = async (button) => {
-    await post("settings", { ...owner, key, value: button === "reset" ? null : form.value });
-    return `${button === "reset" ? "Reset" : "Changed"} ${key}`;
+  // The value that the node has refused to set without confirmation, and the records at stake.
+  const [asked, setAsked] = useState();
+  const change = async (value, confirmed) => {
+    await post("settings", { ...owner, key, value, confirmed });
+    return `${value === null ? "Reset" : "Changed"} ${key}`;
   };
+  const submit = (button) => {
+    const value = button === "reset" ? null : form.value;
+    return change(value, false).catch((error) => {
+      if (error.stakes) setAsked({ value, stakes: error.stakes });
+      throw error;
+    });
+  };
+  if (asked) {
+    return html`<${FormDialog} key="confirm" title=${asked.value === null ? `Reset ${key}` : `Set ${key} to ${asked.value}`}
+      verb="Delete records" isDangerous submit=${() => change(asked.value, true)} close=${close}>
+      <${Notice} tone="warn" role="alert" title="This change deletes records, and that cannot be undone">
+        ${asked.stakes.map((it) => html`<p>${it}</p>`)}
+      <//>
+    <//>`;
+  }
   const facts = [["Default", setting.default ?? "none"], ...(valid ? [["Valid", valid]] : [])];
   return html`<${FormDialog} title=${key} verb="Save" submit=${submit} close=${close}
     extra=${source in owner && html`<button name="reset">Reset to default</button>`}>

@@ -61,7 +61,7 @@ fn unreadable(end: NextOffset, error: &BatchError) -> String {
 pub(super) fn diverged(end: NextOffset) -> String {
     format!(
         "the source has lost records before offset {end} that the copy has, as after an unclean election or a restore; \
-         `ottla link failover` keeps this history, and `ottla topic delete` copies that of the source"
+         `ottla link failover` keeps this history, and `ottla topic delete --force` copies that of the source"
     )
 }
 

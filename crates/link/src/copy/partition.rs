@@ -130,7 +130,7 @@ impl Leader {
             return Err(Halt::Again);
         }
         if progress.epoch.is_none() && state.log_end > NextOffset(0) {
-            let why = "the partition got records of its own before it was linked; `ottla link failover` keeps them, and `ottla topic delete` copies the source";
+            let why = "the partition got records of its own before it was linked; `ottla link failover` keeps them, and `ottla topic delete --force` copies the source";
             return Err(Halt::Stop(why.to_owned()));
         }
         // Two responses can wait for their commit while the third is fetched.
@@ -342,7 +342,7 @@ impl Leader {
             }
             let now = self.copy.site().wall().into();
             let Some(bridge) = batches::bridge(&cursor.state.producers, end, next, now) else {
-                let why = "the source has deleted records of open transactions before they were copied; `ottla topic delete` copies the topic again";
+                let why = "the source has deleted records of open transactions before they were copied; `ottla topic delete --force` copies the topic again";
                 return Err(Halt::Stop(why.to_owned()));
             };
             let skipped = if end == NextOffset(0) {
@@ -402,7 +402,7 @@ impl Leader {
             );
         if view.config.compacts() && is_late && end > NextOffset(0) && batches::has_hole(end, found)
         {
-            let why = "the copy has been behind for longer than delete.retention.ms, so it may have missed deletions; `ottla topic delete` copies the topic again, and `ottla link resume` accepts the risk";
+            let why = "the copy has been behind for longer than delete.retention.ms, so it may have missed deletions; `ottla topic delete --force` copies the topic again, and `ottla link resume` accepts the risk";
             return Err(Halt::Stop(why.to_owned()));
         }
         Ok(())

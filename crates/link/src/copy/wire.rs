@@ -162,7 +162,7 @@ fn leader(
     topic_id: Uuid,
 ) -> Result<Route, String> {
     const REMEDY: &str =
-        "`ottla link failover` keeps the copy, and `ottla topic delete` gives it up";
+        "`ottla link failover` keeps the copy, and `ottla topic delete --force` gives it up";
     if metadata
         .topic(&at.topic)
         .is_some_and(|it| it.id != topic_id)

@@ -128,7 +128,7 @@ fn a_topic_that_compaction_has_emptied_does_not_count_as_whole() {
     site.on_old(&format!(
         "ottla topic create t -c segment.ms=1
         for i in 1 2 3; do echo $i | ottla produce t -k k; done; ottla backup create b
-        ottla config set --topic t {EAGER}
+        ottla config set --topic t {EAGER} --yes
         eventually 'test -z $(ottla consume t --until-end | grep 1)'
         ottla config set --topic t cleanup.policy=delete"
     ));
