@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use admin::exit::{Exit, Failure};
-use admin::output::tell;
+use admin::output::{command, tell};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use protocol::Str;
@@ -171,7 +171,10 @@ impl Manifest {
         let mut ids = Manifest::ids(store).await?.into_iter();
         let Some(found) = ids.rfind(|it| id.is_none_or(|id| id == it)) else {
             let what = format!("{store} has no backup {}", id.unwrap_or_default());
-            let next = format!("`ottla backup list {store}` shows the backups");
+            let next = format!(
+                "{} shows the backups",
+                command!("ottla backup list {}", store)
+            );
             bail!(Failure::new(Exit::NotFound, what.trim_end()).next(next));
         };
         Ok(found)

@@ -2,7 +2,7 @@
 
 use admin::connect;
 use admin::exit::{self, Exit};
-use admin::output::{self, Output, Size, Time, printable, rows, tell};
+use admin::output::{self, Output, Size, Time, command, printable, rows, tell};
 use admin::progress::Progress;
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -153,7 +153,8 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
             Manifest::ids(&store).await?.contains(&id),
             "backup {id} was deleted while it was checked"
         );
-        tell!("next: `ottla backup create {store} --full` makes a new backup without these files");
+        let create = command!("ottla backup create {} --full", store);
+        tell!("next: {create} makes a new backup without these files");
         Ok(Exit::Failed)
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin::exit::{Exit, Failure};
-use admin::output::{printable, some, tell};
+use admin::output::{command, printable, some, tell};
 use client::admin::ResourceKind;
 use client::{Admin, CommittedOffset, TopicPartition};
 use env_tokio::TokioEnv;
@@ -87,12 +87,12 @@ pub(super) async fn restore(
         results.into_values().try_for_each(|it| it)?;
     }
     let failure = (!misplaced.is_empty()).then(|| {
-        let id = printable(id);
+        let (delete, id) = (command!("ottla group delete {}", id), printable(id));
         let what = format!(
             "group {id} keeps offsets that it has got in this cluster, so it would repeat or skip records: {}",
             some(&misplaced)
         );
-        let next = format!("for the offsets of the backup, run `ottla group delete {id}`, and restore again");
+        let next = format!("for the offsets of the backup, run {delete}, and restore again");
         Failure::new(Exit::Partial, what).next(next)
     });
     Ok((offsets.len(), failure))

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use admin::arguments::key_value;
 use admin::connect::Connect;
 use admin::exit::{Exit, Tally};
-use admin::output::{self, Output, rows, tell};
+use admin::output::{self, Output, command, rows, tell};
 use admin::topic;
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -178,7 +178,8 @@ async fn restore(
     });
     let mut rows = rows_for(&OffsetMaps::new());
     if manifest.topics.is_empty() {
-        tell!("this backup has no topics: `ottla backup list {store}` shows the others");
+        let list = command!("ottla backup list {}", store);
+        tell!("this backup has no topics: {list} shows the others");
     } else if !rows.is_empty()
         && rows
             .iter()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::exit::{Exit, Failure, Tally};
-use admin::output::{counted, printable, some, tell};
+use admin::output::{command, counted, printable, some, tell};
 use anyhow::{Error, Result};
 use client::Admin;
 use client::admin::{ConfigChange, Resource, ResourceKind};
@@ -53,10 +53,9 @@ pub(super) async fn defaults(
         "the defaults of all brokers are left out, because they can change {}",
         some(&names)
     );
-    let next = format!(
-        "if you want them, run `ottla config set --all-brokers {}`",
-        pairs(&missing)
-    );
+    let set = |(key, value)| command!("ottla config set --all-brokers {}={}", key, value);
+    let commands = Vec::from_iter(missing.iter().map(set));
+    let next = format!("if you want them, run {}", commands.join(", "));
     tally.failed(&Failure::new(Exit::Partial, what).next(next));
     Configs::new()
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::output::tell;
+use admin::output::{command, tell};
 
 use super::Restore;
 use crate::manifest::{Configs, Topic};
@@ -81,16 +81,16 @@ pub(super) fn announce(topic: &str, configs: &Configs, suspended: &Suspended) {
         new.push(format!("{key}={}", configs[key]));
         back.push(
             match before.as_ref().and_then(|it| it.parse::<i64>().ok()) {
-                Some(value) => format!("--set {key}={value}"),
-                None => format!("--unset {key}"),
+                Some(value) => command!("ottla topic alter {} --set {}={}", topic, key, value),
+                None => command!("ottla topic alter {} --unset {}", topic, key),
             },
         );
     }
     tell!(
         "topic {topic} gets {}, because its own retention could delete restored records within a day; it needs more \
          disk space until you go back\n\
-         next: when the old records may go, run `ottla topic alter {topic} {}`",
+         next: when the old records may go, run {}",
         new.join(" and "),
-        back.join(" ")
+        back.join(" and ")
     );
 }
