@@ -11,7 +11,7 @@ use ring::{digest, hmac, pbkdf2};
 use security::Secret;
 use security::sasl::oauthbearer::BearerVerifier;
 use security::sasl::scram::{Credential, Hash, Salt};
-use security::sasl::{Accounts, Grant, Mechanism, Session, Step};
+use security::sasl::{Accounts, Decoys, Grant, Mechanism, Session, Step};
 use serde_json::json;
 use types::{Mono, Now, Wall};
 
@@ -92,8 +92,9 @@ impl Accounts for Known {
         self.verifier.verify(token, NOW.wall)
     }
 
-    fn decoy_key(&self) -> &[u8] {
-        b"key"
+    fn decoys(&self) -> &Decoys {
+        static DECOYS: LazyLock<Decoys> = LazyLock::new(|| Decoys::new(b"key"));
+        &DECOYS
     }
 }
 

@@ -120,27 +120,29 @@ fn stored(options: &ClientOptions, image: &Image) -> Option<Arc<Credential>> {
     image.security().credentials.get(&key).cloned()
 }
 
-/// Credentials for a mechanism in which the user has a password. An unknown user fails in the same way as others.
+/// Credentials for a mechanism in which the password is right, or else for the first one.
+///
+/// So each wrong login takes the same steps here and in the broker, and its time does not tell whether the user exists.
 pub(super) fn credentials(
     sasl: &SaslConfig,
     image: &Image,
     user: &str,
     password: &str,
 ) -> Credentials {
-    let is_known = |mechanism: &Mechanism| match mechanism {
-        Mechanism::Scram(hash) => image
-            .security()
-            .credentials
-            .contains_key(&(user.into(), *hash)),
-        _ => sasl.passwords.contains_key(user),
+    let password = Secret::new(password);
+    let is_right = |mechanism: &Mechanism| match mechanism {
+        Mechanism::Scram(hash) => (image.security())
+            .check_password(user, &password, &[*hash])
+            .is_some(),
+        _ => sasl.passwords.get(user) == Some(&password),
     };
     let usable = sasl
         .mechanisms
         .iter()
         .filter(|it| **it != Mechanism::OAuthBearer);
-    let best = usable.min_by_key(|it| !is_known(it));
+    let best = usable.min_by_key(|it| !is_right(it));
     let mechanism = best.expect("the console uses a listener that takes passwords");
-    Credentials::new(*mechanism, user, Secret::new(password))
+    Credentials::new(*mechanism, user, password)
 }
 
 pub(super) struct Sessions {

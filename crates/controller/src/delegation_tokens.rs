@@ -3,6 +3,8 @@
 //! Difference from Kafka 4.3.1: no timer removes expired tokens. Brokers ignore them, and the
 //! creation of another token removes them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use protocol::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,
@@ -10,6 +12,8 @@ use protocol::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use security::delegation::Token;
+use security::sasl::Basis;
+use security::sasl::scram::Hash;
 use security::{Principal, Secret};
 use types::{ErrorCode, Wall};
 
@@ -98,6 +102,33 @@ impl Controller {
             error_code: result.err().map_or(0, |error| error.0),
             expiry_timestamp_ms: result.map_or(-1, |at| at.0),
             throttle_time_ms: 0,
+        }
+    }
+
+    /// Removes the tokens of the users whose password the draft changes or deletes. That includes the tokens that they have
+    /// requested for others: whoever had the old password can have those, too.
+    ///
+    /// A deleted user also stops being a renewer. Otherwise a new user of that name could read the token.
+    pub(crate) fn revoke_tokens(&self, draft: &mut Draft) {
+        let (before, after) = (self.image.security(), draft.image().security());
+        let (mut changed, mut deleted) = (BTreeSet::new(), BTreeSet::new());
+        for basis in before.revoked_in(after) {
+            if let Basis::Password(user, _) = basis {
+                let has = |hash| after.credentials.contains_key(&(user.clone(), hash));
+                if !Hash::ALL.into_iter().any(has) {
+                    deleted.insert(Principal::user(&user));
+                }
+                changed.insert(Principal::user(&user));
+            }
+        }
+        for token in before.tokens.values() {
+            if changed.contains(&token.owner) || changed.contains(&token.requester) {
+                draft.push(removal(token));
+            } else if token.renewers.iter().any(|it| deleted.contains(it)) {
+                let mut token = Token::clone(token);
+                token.renewers.retain(|it| !deleted.contains(it));
+                draft.push(token.to_record().into());
+            }
         }
     }
 

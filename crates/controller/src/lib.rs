@@ -353,6 +353,7 @@ impl StateMachine for Controller {
                 draft.push(credential.to_record(user).into());
             }
         }
+        self.store_decoy_secret(&mut draft);
         // A controller of an older version leaves the stored defaults when it sets the key.
         if defaults::has_min_isr(&image) {
             defaults::store_min_isr_defaults(&mut draft);

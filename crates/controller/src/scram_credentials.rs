@@ -1,7 +1,9 @@
 //! AlterUserScramCredentials (key 51, KIP-554). The changes of one user are made together or not at all.
 //!
-//! Difference from Kafka 4.3.1: one request can change both mechanisms of a user. So an old password
-//! need not stay valid for one of them.
+//! Differences from Kafka 4.3.1:
+//!
+//! * One request can change both mechanisms of a user. So an old password need not stay valid for one of them.
+//! * The delegation tokens of a user end with its password.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +16,7 @@ use protocol::{
     RemoveUserScramCredentialRecord, Str,
 };
 use security::Secret;
+use security::sasl::Decoys;
 use security::sasl::scram::{Credential, Hash, ITERATIONS, Salt};
 use types::ErrorCode;
 
@@ -55,9 +58,22 @@ impl Controller {
         });
         let results = results.collect();
         draft.extend(decided.into_records());
+        self.revoke_tokens(draft);
+        self.store_decoy_secret(draft);
         AlterUserScramCredentialsResponse {
             throttle_time_ms: 0,
             results,
+        }
+    }
+
+    /// A cluster gets this secret together with its first user.
+    pub(crate) fn store_decoy_secret(&self, draft: &mut Draft) {
+        let security = draft.image().security();
+        if !security.credentials.is_empty()
+            && !security.decoys.has_secret()
+            && let Some(record) = Decoys::new(&self.seed).to_record()
+        {
+            draft.push(record.into());
         }
     }
 

@@ -1,13 +1,16 @@
 //! The part of the image that says who gets in: ACLs, SCRAM users, delegation tokens and quotas.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::client_quota_record::EntityData;
 use protocol::{ClientQuotaRecord, MetadataRecord, Str};
+use security::Secret;
 use security::acl::{Acl, Permission};
 use security::delegation::Token;
 use security::quota::{Entity, Kind, Rate};
 use security::sasl::scram::{Credential, Hash};
+use security::sasl::{Basis, Decoys};
 use types::SharedMap;
 
 use crate::{Acls, ImageError};
@@ -17,12 +20,48 @@ pub struct SecurityImage {
     pub acls: Acls,
     /// By user.
     pub credentials: SharedMap<(Str, Hash), Arc<Credential>>,
+    /// What unknown users get in place of a credential.
+    pub decoys: Decoys,
     /// By id.
     pub tokens: SharedMap<Str, Arc<Token>>,
     pub quotas: SharedMap<(Entity, Kind), Rate>,
 }
 
 impl SecurityImage {
+    /// The passwords and tokens of this image whose sessions end with the image `later`. A token that expires sooner is
+    /// among them, because its sessions have the old time.
+    #[must_use]
+    pub fn revoked_in(&self, later: &SecurityImage) -> BTreeSet<Basis> {
+        let passwords = (self.credentials.differences(&later.credentials).into_iter())
+            .filter(|it| it.before.is_some())
+            .map(|it| Basis::Password(it.key.0.clone(), it.key.1));
+        let tokens = (self.tokens.differences(&later.tokens).into_iter())
+            .filter(|it| it.after.map(|it| it.expires) < it.before.map(|it| it.expires))
+            .map(|it| Basis::Token(it.key.clone()));
+        passwords.chain(tokens).collect()
+    }
+
+    /// The first credential of `user` that has one of `hashes` and this password.
+    ///
+    /// It takes milliseconds, and as long for a user that does not exist: a decoy stands in for each missing credential.
+    #[must_use]
+    pub fn check_password(
+        &self,
+        user: &str,
+        password: &Secret,
+        hashes: &[Hash],
+    ) -> Option<Arc<Credential>> {
+        let mut found = None;
+        for &hash in hashes {
+            let stored = self.credentials.get(&(user.into(), hash));
+            let decoy = self.decoys.salt_of_user(hash, user);
+            let salt = stored.map_or(decoy, |it| it.salt.clone());
+            let given = std::hint::black_box(Credential::from_password(hash, salt, password));
+            found = found.or(stored.filter(|it| ***it == given));
+        }
+        found.cloned()
+    }
+
     pub(crate) fn apply(&mut self, record: &MetadataRecord) -> Result<(), ImageError> {
         let record_type = record.api_key();
         let what = || format!("the subject of a record of type {record_type}");
@@ -46,13 +85,20 @@ impl SecurityImage {
                 let new = Credential::from_record(r)
                     .ok_or_else(|| invalid("its mechanism is unknown".into()))?;
                 let key = (r.name.detached(), new.hash);
-                if self.credentials.get(&key).is_none() || !types::mutant!("SEC-f") {
-                    self.credentials.insert(key, Arc::new(new));
+                if *r.name == *Decoys::USER {
+                    self.decoys.set_secret(new);
+                } else if self.credentials.get(&key).is_none() || !types::mutant!("SEC-f") {
+                    self.decoys.add(&new);
+                    if let Some(old) = self.credentials.insert(key, Arc::new(new)) {
+                        self.decoys.remove(&old);
+                    }
                 }
             }
             MetadataRecord::RemoveUserScramCredentialRecord(r) => {
                 let key = Hash::from_code(r.mechanism).map(|hash| (r.name.clone(), hash));
-                removed(key.and_then(|key| self.credentials.remove(&key)).is_some())?;
+                let old = key.and_then(|key| self.credentials.remove(&key));
+                old.iter().for_each(|it| self.decoys.remove(it));
+                removed(old.is_some())?;
             }
             MetadataRecord::DelegationTokenRecord(r) => {
                 let token = Token::from_record(r).map_err(invalid)?;
@@ -94,7 +140,8 @@ impl SecurityImage {
         let tokens = self.tokens.values().map(|it| it.to_record().into());
         let quotas = (self.quotas.iter())
             .map(|((entity, kind), rate)| quota_record(entity, *kind, Some(*rate)));
-        acls.chain(users).chain(tokens).chain(quotas)
+        let secret = self.decoys.to_record().map(MetadataRecord::from);
+        acls.chain(secret).chain(users).chain(tokens).chain(quotas)
     }
 }
 

@@ -197,6 +197,8 @@ async fn step<E: Env>(
     };
     if let Some(login) = &step.login {
         peer.began_without_users = false;
+        let basis = login.grant.basis.clone();
+        (context.guard.logins).logged_in(peer.id, basis, accounts.metadata);
         let (principal, is_delegated) = (login.grant.principal.clone(), login.grant.is_delegated);
         let is_first = peer.identity.principal == Principal::ANONYMOUS;
         peer.identity = Arc::new(Identity {

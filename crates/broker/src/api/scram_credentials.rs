@@ -89,8 +89,15 @@ pub(crate) async fn alter<E: Env>(
         set.iter()
             .for_each(|user| call.access.audit(format_args!("set a password of {user}")));
     }
-    let decided = call.forward(allowed.map(|()| request));
-    let response = decided.await.unwrap_or_else(|error| {
+    let sender = call.peer.identity.principal.name();
+    let is_own = allowed.is_ok() && (deleted.contains(sender) || set.contains(sender));
+    let deciding = call.forward(allowed.map(|()| request));
+    let (decided, is_revoked) = match is_own {
+        true => (call.context.guard.logins.sparing(call.peer.id, deciding)).await,
+        false => (deciding.await, false),
+    };
+    call.peer.is_refused |= is_revoked;
+    let response = decided.unwrap_or_else(|error| {
         let refused = |user: &Str| AlterUserScramCredentialsResult {
             user: user.clone(),
             error_code: error.0,

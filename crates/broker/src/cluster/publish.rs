@@ -21,6 +21,7 @@ use types::{NextOffset, TopicPartition, Uuid, mutant};
 
 use crate::cluster::membership::departures::Departures;
 use crate::cluster::strays;
+use crate::guard::Logins;
 
 pub(crate) struct Publisher<D: Disk> {
     pub shard_map: Arc<ShardMap>,
@@ -32,6 +33,7 @@ pub(crate) struct Publisher<D: Disk> {
     pub incarnation_id: Option<Uuid>,
     pub logs: Logs<D>,
     pub departures: Arc<Departures>,
+    pub logins: Arc<Logins>,
 }
 
 impl<E: Env> Publish<E> for Publisher<E::Disk> {
@@ -56,6 +58,7 @@ impl<D: Disk> Publisher<D> {
 
     async fn apply(&self, env: &impl Env<Disk = D>, new: Image, history: &History) {
         let (disk, new) = (env.disk(), Arc::new(new));
+        self.logins.follow(new.security());
         let registered = new
             .broker(new.node_id())
             .map(|broker| broker.incarnation_id);

@@ -2,30 +2,35 @@
 //!
 //! SCRAM users are in the metadata log, and nodes must log in to each other before they have that
 //! log. So on a listener for nodes, a node also accepts the user and the password that it uses there
-//! itself. That counts before a user of the same name, whose creation would lock the nodes out.
+//! itself. That counts before a user of the same name, whose creation would lock the nodes out. Its salt is a
+//! decoy, so a stranger cannot tell it from a name that does not exist.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use channel::Credentials;
 use metadata::SecurityImage;
 use security::Secret;
 use security::sasl::scram::{Credential, Hash, Salt};
-use security::sasl::{Accounts, Grant, Mechanism};
+use security::sasl::{Accounts, Decoys, Grant, Mechanism};
 use types::{ClusterId, Wall};
 
 use super::{Guard, SaslConfig};
 use crate::config::BrokerConfig;
 
-const HASHED_TOKENS_MAX: usize = 10_000;
+const HASHED_MAX: usize = 10_000;
+
+/// The hash, the salt, its iterations and the password.
+type Hashed = (Hash, Bytes, i32, Vec<u8>);
 
 pub(super) struct NodeAccounts {
-    /// No answer before a login contains it.
-    cluster_id: ClusterId,
-    /// With their listener and user.
-    own: Vec<(String, String, Credential)>,
-    /// The credentials of delegation tokens, by salt.
-    hashed_tokens: Mutex<BTreeMap<(Hash, Bytes), Credential>>,
+    /// For the time in which the node knows no stored user. All names get decoys then, so these need no secret. They differ
+    /// from the later ones: otherwise only the salts of real users would change when the node becomes ready.
+    first_decoys: Decoys,
+    /// With their listener.
+    own: Vec<(String, Arc<Credentials>)>,
+    hashed: Mutex<BTreeMap<Hashed, Credential>>,
 }
 
 impl NodeAccounts {
@@ -38,22 +43,12 @@ impl NodeAccounts {
             (config.inter_broker_listener(), &config.security.to_brokers),
         ];
         dialers.dedup_by_key(|(listener, _)| *listener);
-        let own = dialers.into_iter().filter_map(|(listener, dialer)| {
-            let login = dialer.sasl.as_ref()?;
-            let Mechanism::Scram(hash) = login.mechanism else {
-                return None;
-            };
-            let salt = Salt::derive(cluster_id.as_str().as_bytes(), hash, &login.user);
-            Some((
-                listener.to_owned(),
-                login.user.clone(),
-                Credential::from_password(hash, salt, &login.secret),
-            ))
-        });
+        let own = (dialers.into_iter())
+            .filter_map(|(listener, dialer)| Some((listener.to_owned(), dialer.sasl.clone()?)));
         NodeAccounts {
-            cluster_id,
+            first_decoys: Decoys::new(cluster_id.as_str().as_bytes()),
             own: own.collect(),
-            hashed_tokens: Mutex::default(),
+            hashed: Mutex::default(),
         }
     }
 }
@@ -73,14 +68,16 @@ impl Accounts for ListenerAccounts<'_> {
         self.sasl.passwords.get(user)
     }
 
-    fn credential(&self, hash: Hash, user: &str) -> Option<&Credential> {
-        let stored = self
-            .metadata
-            .and_then(|it| it.credentials.get(&(user.into(), hash)));
-        let own = (self.guard.node_accounts.own.iter()).find(|(listener, name, it)| {
-            listener == self.listener && name == user && it.hash == hash
+    fn configured_password(&self, hash: Hash, user: &str) -> Option<&Secret> {
+        let own = (self.guard.node_accounts.own.iter()).find(|(listener, it)| {
+            listener == self.listener && it.user == user && it.mechanism == Mechanism::Scram(hash)
         });
-        own.map(|(_, _, it)| it).or(stored.map(|it| &**it))
+        own.map(|(_, it)| &it.secret)
+    }
+
+    fn credential(&self, hash: Hash, user: &str) -> Option<&Credential> {
+        let stored = self.metadata?.credentials.get(&(user.into(), hash));
+        stored.map(|it| &**it)
     }
 
     fn delegation_token(&self, id: &str) -> Option<(Secret, Grant)> {
@@ -89,17 +86,19 @@ impl Accounts for ListenerAccounts<'_> {
             principal: token.owner.clone(),
             expires: Some(token.expires),
             is_delegated: true,
+            basis: None,
         };
         Some((token.password(self.token_key?), grant))
     }
 
-    fn token_credential(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
-        let hashed = self.guard.node_accounts.hashed_tokens.lock();
+    fn hashed(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
+        let hashed = self.guard.node_accounts.hashed.lock();
         let mut hashed = hashed.expect("no holder of this lock panics");
-        if hashed.len() >= HASHED_TOKENS_MAX {
+        if hashed.len() >= HASHED_MAX {
             hashed.clear();
         }
-        let entry = hashed.entry((hash, salt.bytes.clone()));
+        let bytes = password.expose().to_vec();
+        let entry = hashed.entry((hash, salt.bytes.clone(), salt.iterations, bytes));
         entry
             .or_insert_with(|| Credential::from_password(hash, salt, password))
             .clone()
@@ -114,7 +113,8 @@ impl Accounts for ListenerAccounts<'_> {
         verifier.verify(token, self.now)
     }
 
-    fn decoy_key(&self) -> &[u8] {
-        self.guard.node_accounts.cluster_id.as_str().as_bytes()
+    fn decoys(&self) -> &Decoys {
+        let stored = self.metadata.map(|it| &it.decoys);
+        (stored.filter(|it| it.has_secret())).unwrap_or(&self.guard.node_accounts.first_decoys)
     }
 }

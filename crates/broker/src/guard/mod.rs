@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `config` | what a node is told about security |
 //! | `accounts` | who may log in on a listener |
+//! | `logins` | ends the sessions whose password or token is taken away |
 //! | `needs` | how an API states the rights that it needs |
 //! | `access` | checks those rights for one request |
 //! | `quotas` | counts what clients use, and makes them wait |
@@ -14,6 +15,7 @@ mod access;
 mod accounts;
 mod audit;
 mod config;
+mod logins;
 mod needs;
 mod quotas;
 pub(crate) mod rejections;
@@ -36,6 +38,7 @@ use crate::guard::rejections::Rejections;
 pub(crate) use access::{Access, with_partition};
 pub(crate) use accounts::ListenerAccounts;
 pub use config::{ListenerSecurity, SaslConfig, SecurityConfig};
+pub(crate) use logins::Logins;
 pub(crate) use needs::{Guarded, Need, needs};
 pub(crate) use quotas::{Meter, Throttle};
 pub(crate) use security::acl::Operation::{self, *};
@@ -47,6 +50,7 @@ const LOGIN_MEMORY_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) struct Guard {
     pub authorizer: Option<Authorizer>,
     node_accounts: accounts::NodeAccounts,
+    pub logins: Arc<Logins>,
     pub quotas: quotas::Quotas,
     pub audit: audit::Audit,
     /// For the large tokens of strangers. In the pool of the clients, they would keep those waiting.
@@ -62,11 +66,13 @@ impl Guard {
         config: &BrokerConfig,
         cluster_id: ClusterId,
         registration: Option<Uuid>,
+        logins: Arc<Logins>,
         rejections: Arc<Rejections>,
     ) -> Guard {
         Guard {
             authorizer: config.security.authorizer.clone(),
             node_accounts: accounts::NodeAccounts::new(config, cluster_id),
+            logins,
             quotas: quotas::Quotas::default(),
             audit: audit::Audit::default(),
             login_memory: Memory::new(LOGIN_MEMORY_BYTES),

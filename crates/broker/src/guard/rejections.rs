@@ -77,6 +77,8 @@ reasons! {
     Tls = "tls",
     /// A login failed, took too long, or was left out.
     Authentication = "authentication",
+    /// The password or the delegation token of a session was taken away.
+    Revoked = "revoked",
     /// The client lacked a right.
     Unauthorized = "unauthorized",
     /// A produce request with acks=0 failed. Closing the connection is the only way to tell its client.

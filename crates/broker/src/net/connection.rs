@@ -11,10 +11,12 @@ mod quota;
 mod read;
 mod write;
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use env::{Clock, Connection, Either, Env, Network, race};
@@ -133,6 +135,15 @@ pub(crate) async fn serve<E: Env>(
         mpsc::channel::<Box<Pending>>(context.config.limits.in_flight_max + UPLOAD_ANSWERS_MAX);
     let writing = write::write_loop(&patience, writer, queue, account.clone());
     let mut writing = pin!(writing);
+    let mut revocation = (security.sasl.is_some()).then(|| context.guard.logins.watch(id));
+    // This is polled before each step of the connection. So a revoked session gets no further byte, and no request is read.
+    let mut writing = poll_fn(|cx| {
+        if (revocation.as_mut()).is_some_and(|it| Pin::new(it).poll(cx).is_ready()) {
+            let why = "the password or the token of its login was changed or deleted";
+            return Poll::Ready(End::Closed(Closing::new(Reason::Revoked, why)));
+        }
+        writing.as_mut().poll(cx)
+    });
     let reading = read::read_loop(
         context.clone(),
         reader,
@@ -141,7 +152,7 @@ pub(crate) async fn serve<E: Env>(
         replies,
         &patience,
     );
-    let end = match race(writing.as_mut(), reading).await {
+    let end = match race(&mut writing, reading).await {
         Either::First(end) => end,
         // Earlier requests are still answered: they were carried out, and a client without an answer would repeat them.
         Either::Second(end) if end.lets_answers_go() => {

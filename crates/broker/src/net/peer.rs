@@ -32,7 +32,7 @@ pub(crate) struct Peer {
     pub identity: Arc<Identity>,
     /// `None` on a listener without SASL.
     pub sasl: Option<Box<Session>>,
-    /// A login has failed. No further request is read.
+    /// A login has failed, or the client has changed its own password. No further request is read.
     pub is_refused: bool,
     /// The login that is under way began before this node had the users.
     pub began_without_users: bool,

@@ -211,8 +211,9 @@ impl<E: Env> Node<E> {
         let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, &tiers, errands);
         let is_broker = config.cluster.roles != Roles::Controller;
         let shard_map = Arc::new(ShardMap::new(shards.queues.len()));
-        let departures = Arc::default();
+        let (departures, logins) = (Arc::default(), Arc::default());
         let publisher = Publisher {
+            logins: Arc::clone(&logins),
             departures: Arc::clone(&departures),
             shard_map: shard_map.clone(),
             shards: shards.queues.clone(),
@@ -248,7 +249,7 @@ impl<E: Env> Node<E> {
         let registration = (!is_broker && endpoint.is_some()).then_some(incarnation_id);
         let telemetry = Telemetry::new(shards.flight_recorder.clone(), is_broker);
         let rejections = telemetry.rejections.clone();
-        let guard = Guard::new(&config, dir.cluster_id(), registration, rejections);
+        let guard = Guard::new(&config, dir.cluster_id(), registration, logins, rejections);
         let cluster = ClusterView {
             confirmation: Confirmation::new(&env, &config.security.to_brokers),
             env,

@@ -28,6 +28,7 @@ mod copies;
 mod cut_links;
 mod damage;
 mod damaged_replicas;
+mod deleted_users;
 mod deletions;
 mod disk_troubles;
 mod edited_files;

@@ -5,13 +5,16 @@ pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
 
+mod decoys;
 mod session;
 
+use protocol::Str;
 use types::Wall;
 
 use self::scram::{Credential, Hash, Salt};
 use crate::{Principal, Secret};
 
+pub use decoys::Decoys;
 pub use session::{Login, Refusal, Session, Step};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,14 +58,19 @@ pub trait Accounts {
     /// The password of a user of PLAIN.
     fn password(&self, user: &str) -> Option<&Secret>;
 
+    /// The password of a user of SCRAM that the node has in its settings. It counts before a stored credential.
+    fn configured_password(&self, _hash: Hash, _user: &str) -> Option<&Secret> {
+        None
+    }
+
+    /// The stored credential of a user of SCRAM.
     fn credential(&self, hash: Hash, user: &str) -> Option<&Credential>;
 
     /// The password of a delegation token, and whom it stands for.
     fn delegation_token(&self, id: &str) -> Option<(Secret, Grant)>;
 
-    /// Hashes the password of a delegation token. That takes milliseconds, so a broker keeps the
-    /// result. Each token has a salt of its own.
-    fn token_credential(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
+    /// Hashes a configured password, or that of a delegation token. That takes milliseconds, so a broker keeps the result.
+    fn hashed(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
         Credential::from_password(hash, salt, password)
     }
 
@@ -72,8 +80,8 @@ pub trait Accounts {
     /// What is wrong with it.
     fn bearer(&self, token: &str) -> Result<Grant, &'static str>;
 
-    /// For the salts of users that do not exist. It is equal on all nodes, and unknown to strangers.
-    fn decoy_key(&self) -> &[u8];
+    /// The salts of all names that have no stored credential.
+    fn decoys(&self) -> &Decoys;
 }
 
 /// What a client has proved.
@@ -83,6 +91,17 @@ pub struct Grant {
     pub expires: Option<Wall>,
     /// Whether the proof was a delegation token.
     pub is_delegated: bool,
+    /// `None` if no change of the metadata can end the session.
+    pub basis: Option<Basis>,
+}
+
+/// The part of the metadata with which a client has logged in. The session ends when that is taken away.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Basis {
+    /// The stored credential of a user.
+    Password(Str, Hash),
+    /// The id of a delegation token.
+    Token(Str),
 }
 
 impl Grant {
@@ -92,6 +111,7 @@ impl Grant {
             principal: Principal::user(name),
             expires: None,
             is_delegated: false,
+            basis: None,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! SCRAM (RFC 5802, KIP-84): both sides prove that they know the password, and neither sends it.
 //!
-//! A user that does not exist gets a challenge, too, and fails like a wrong password. As in Kafka,
+//! A user that does not exist gets a challenge, too ([`super::Decoys`]), and fails like a wrong password. As in Kafka,
 //! names and passwords are not normalised.
 
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ use protocol::UserScramCredentialRecord;
 use sha2::{Digest, Sha256, Sha512};
 
 use super::{
-    ACTS_FOR_OTHER, Accounts, Failure, Grant, MALFORMED, escape, split_gs2_header, unescape,
+    ACTS_FOR_OTHER, Accounts, Basis, Failure, Grant, MALFORMED, escape, split_gs2_header, unescape,
 };
 use crate::Secret;
 
@@ -114,7 +114,7 @@ pub struct Credential {
     pub hash: Hash,
     pub salt: Salt,
     stored_key: Secret,
-    server_key: Secret,
+    pub(super) server_key: Secret,
 }
 
 impl Credential {
@@ -188,6 +188,8 @@ pub(super) struct Server {
     hash: Hash,
     user: String,
     is_delegated: bool,
+    /// That of the challenge.
+    salt: Salt,
     /// The header of the first message, as the second one must repeat it.
     binding: String,
     client_nonce: String,
@@ -211,9 +213,13 @@ impl Server {
         if acts_for.is_some_and(|name| name != user) {
             return Err(ACTS_FOR_OTHER.into());
         }
-        let decoy = decoy_salt(accounts, hash, &user, is_delegated);
-        let known = accounts.credential(hash, &user).filter(|_| !is_delegated);
-        let salt = known.map_or(&decoy, |it| &it.salt);
+        let decoy = match is_delegated {
+            true => accounts.decoys().salt_of_token(hash, &user),
+            false => accounts.decoys().salt_of_user(hash, &user),
+        };
+        let is_stored = !is_delegated && accounts.configured_password(hash, &user).is_none();
+        let stored = accounts.credential(hash, &user).filter(|_| is_stored);
+        let salt = stored.map_or(decoy, |it| it.salt.clone());
         let nonce = format!("{client_nonce}{own_nonce}");
         let challenge = format!(
             "r={nonce},s={},i={}",
@@ -224,6 +230,7 @@ impl Server {
             hash,
             user,
             is_delegated,
+            salt,
             binding: BASE64.encode(&message[..message.len() - bare.len()]),
             client_nonce,
             nonce,
@@ -251,16 +258,8 @@ impl Server {
         if !surplus.is_some_and(|it| it.is_empty() || it == self.client_nonce) {
             return Err("the nonce belongs to another login".into());
         }
-        let salt = decoy_salt(accounts, self.hash, &self.user, self.is_delegated);
-        let decoy = Credential::new(self.hash, salt.clone(), &Secret::new(""));
-        let known = match self.is_delegated {
-            true => (accounts.delegation_token(&self.user)).map(|(password, grant)| {
-                (accounts.token_credential(self.hash, salt, &password), grant)
-            }),
-            false => (accounts.credential(self.hash, &self.user))
-                .map(|it| (it.clone(), Grant::user(&self.user))),
-        };
-        let (credential, grant) = known.unzip();
+        let decoy = Credential::new(self.hash, self.salt.clone(), &Secret::new(""));
+        let (credential, grant) = self.account(accounts).unzip();
         let credential = credential.unwrap_or(decoy);
         let transcript = format!("{},{signed}", self.transcript);
         let is_proved =
@@ -272,15 +271,24 @@ impl Server {
             _ => Err(Failure::wrong_password(&self.user, grant.is_some())),
         }
     }
-}
 
-/// It differs for a user and a token of one name. Equal salts would show that the user does not exist.
-fn decoy_salt(accounts: &dyn Accounts, hash: Hash, name: &str, is_delegated: bool) -> Salt {
-    Salt::derive(
-        accounts.decoy_key(),
-        hash,
-        &format!("{is_delegated},{name}"),
-    )
+    /// The credential of the name, and what its owner gets.
+    fn account(&self, accounts: &dyn Accounts) -> Option<(Credential, Grant)> {
+        let (hash, name) = (self.hash, self.user.as_str());
+        let hashed = |password: &Secret| accounts.hashed(hash, self.salt.clone(), password);
+        if self.is_delegated {
+            let (password, grant) = accounts.delegation_token(name)?;
+            let basis = Some(Basis::Token(name.into()));
+            return Some((hashed(&password), Grant { basis, ..grant }));
+        }
+        let grant = Grant::user(name);
+        if let Some(password) = accounts.configured_password(hash, name) {
+            return Some((hashed(password), grant));
+        }
+        let stored = accounts.credential(hash, name)?.clone();
+        let basis = Some(Basis::Password(name.into(), hash));
+        Some((stored, Grant { basis, ..grant }))
+    }
 }
 
 /// The client, while it waits for the challenge.

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_security::Secret;
 use ottla_security::sasl::scram::{Credential, Hash, Salt};
-use ottla_security::sasl::{Accounts, Grant, Mechanism, Session};
+use ottla_security::sasl::{Accounts, Decoys, Grant, Mechanism, Session};
 use protocol::ApiKey;
 use types::{Mono, Now, Wall};
 
@@ -15,7 +15,7 @@ pub const NOW: Now = Now {
 };
 
 /// The user `user`. For SCRAM it has the password and the salt of RFC 7677.
-pub struct OneUser([Credential; 2], Secret);
+pub struct OneUser([Credential; 2], Secret, Decoys);
 
 pub static ACCOUNTS: LazyLock<OneUser> = LazyLock::new(|| {
     let bytes = BASE64_STANDARD
@@ -29,6 +29,7 @@ pub static ACCOUNTS: LazyLock<OneUser> = LazyLock::new(|| {
     OneUser(
         Hash::ALL.map(credential),
         Secret::new("what no stranger guesses"),
+        Decoys::new(b"key"),
     )
 });
 
@@ -51,8 +52,8 @@ impl Accounts for OneUser {
             .ok_or("wrong")
     }
 
-    fn decoy_key(&self) -> &[u8] {
-        b"key"
+    fn decoys(&self) -> &Decoys {
+        &self.2
     }
 }
 

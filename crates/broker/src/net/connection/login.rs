@@ -59,6 +59,7 @@ pub(super) async fn admit<E: Env>(
             return Err(End::Refused);
         }
         peer.is_node = true;
+        context.guard.logins.admit_node(peer.id);
         peer.sessions = Sessions::new(context.admission.node_session_slots.clone());
         account.use_pool(&context.admission.node_memory);
     }
