@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use anyhow::{Error, Result};
 use clap::Args;
 use client::Admin;
+use client::admin::ConfigEntry;
 use env_tokio::TokioEnv;
 use security::Principal;
 use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource, WILDCARD};
@@ -12,6 +13,8 @@ use security::authorizer::{Action, Authorizer, is_in_network};
 
 use crate::exit::Failure;
 use crate::output::rows;
+
+const SETTINGS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Allow or deny operations. A rule that denies wins over all that allow.
 #[derive(Debug, Args)]
@@ -180,8 +183,18 @@ pub async fn decide(admin: &mut Admin<TokioEnv>, args: &Check) -> Result<Decisio
     })
 }
 
-/// The authorizer of one broker.
-async fn authorizer(admin: &mut Admin<TokioEnv>) -> Result<Authorizer> {
+/// Whether a resource without any rule may be open to everybody. That is also so if the sender cannot find out.
+pub async fn may_allow_everyone(admin: &mut Admin<TokioEnv>) -> bool {
+    let Ok(entries) = settings(admin).await else {
+        return true;
+    };
+    let is_true = |it: &str| it.trim().eq_ignore_ascii_case("true");
+    let mut own = entries.iter().filter(|it| it.name == SETTINGS[1]);
+    own.any(|it| it.is_sensitive || it.value.as_deref().is_some_and(is_true))
+}
+
+/// The settings of one broker's authorizer.
+async fn settings(admin: &mut Admin<TokioEnv>) -> Result<Vec<ConfigEntry>> {
     let failed = |error| Failure::client("reading the settings of the authorizer", &error);
     let brokers = admin.describe_cluster(false).await.map_err(failed)?.brokers;
     let first: Vec<_> = brokers
@@ -189,10 +202,7 @@ async fn authorizer(admin: &mut Admin<TokioEnv>) -> Result<Authorizer> {
         .take(1)
         .map(|(node, _)| client::admin::Resource::broker(node.id))
         .collect();
-    let keys = [
-        "super.users".into(),
-        "allow.everyone.if.no.acl.found".into(),
-    ];
+    let keys = SETTINGS.map(Into::into);
     let mut entries = Vec::new();
     for (_, described) in admin
         .describe_configs(&first, Some(&keys), false, false)
@@ -201,6 +211,11 @@ async fn authorizer(admin: &mut Admin<TokioEnv>) -> Result<Authorizer> {
     {
         entries.extend(described.map_err(failed)?);
     }
+    Ok(entries)
+}
+
+async fn authorizer(admin: &mut Admin<TokioEnv>) -> Result<Authorizer> {
+    let entries = settings(admin).await?;
     if let Some(hidden) = entries.iter().find(|it| it.is_sensitive) {
         tracing::warn!(
             target: "ottla::commands::acl",
@@ -208,7 +223,7 @@ async fn authorizer(admin: &mut Admin<TokioEnv>) -> Result<Authorizer> {
             hidden.name
         );
     }
-    let [super_users, allows_everyone] = keys.map(|key| {
+    let [super_users, allows_everyone] = SETTINGS.map(|key| {
         entries
             .iter()
             .find(|it| it.name == key)

@@ -1,17 +1,27 @@
 //! SCRAM users and their passwords.
+//!
+//! In Kafka's protocol, the ACLs of a name outlast its user, and the next user of that name has them. So the commands and
+//! the console delete them with the user, and create no user for whom rules are waiting.
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Read as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use client::Admin;
 use env_tokio::TokioEnv;
-use security::Secret;
+use security::acl::{Acl, Permission, Resource};
 use security::sasl::Mechanism;
 use security::sasl::scram::Hash;
+use security::{Principal, Secret};
+use types::ErrorCode;
 
-use crate::exit::Failure;
+use crate::acl;
+use crate::exit::{Exit, Failure};
 use crate::output::{rows, tell};
+
+/// A controller refuses a request that deletes more than 10,000.
+const RULES_PER_REQUEST_MAX: usize = 1_000;
 
 rows! {
     /// A user.
@@ -33,14 +43,103 @@ pub fn row(name: &str, hashes: &[Hash]) -> User {
     }
 }
 
-/// Kafka changes one credential of a user in a request.
+/// What the deletion of a user does to the rules that name it.
+#[derive(Default)]
+pub struct Rules {
+    pub deleted: Vec<Acl>,
+    /// With the reason.
+    pub kept: Vec<(Acl, &'static str)>,
+}
+
+impl Rules {
+    pub async fn of(admin: &mut Admin<TokioEnv>, name: &str) -> Result<Rules> {
+        let principal = Principal::user(name);
+        let (own, others): (Vec<_>, Vec<_>) =
+            (list_acls(admin).await?.into_iter()).partition(|it| allows(it, &principal));
+        let pattern = |it: &Acl| (it.resource, it.pattern, it.name.clone());
+        let protected: BTreeSet<_> = others.iter().map(pattern).collect();
+        let is_last = |it: &Acl| !protected.contains(&pattern(it));
+        let could_open = own.iter().any(is_last) && acl::may_allow_everyone(admin).await;
+        let is_sender = mechanism_of(admin, name).is_some();
+        let mut rules = Rules::default();
+        for rule in own {
+            if could_open && is_last(&rule) {
+                let why =
+                    "without it, allow.everyone.if.no.acl.found could open the resource to all";
+                rules.kept.push((rule, why));
+            } else if is_sender && rule.resource == Resource::Cluster {
+                rules
+                    .kept
+                    .push((rule, "the user needs it to delete itself"));
+            } else {
+                rules.deleted.push(rule);
+            }
+        }
+        let why = "it denies, and a client with a certificate or a token can have the same name";
+        let denying = others.into_iter().filter(|it| it.principal == principal);
+        rules.kept.extend(denying.map(|it| (it, why)));
+        Ok(rules)
+    }
+}
+
+/// Deletes the rules first. After a failure in the middle, the user still exists, and the same command finishes the work.
+pub async fn delete(
+    admin: &mut Admin<TokioEnv>,
+    name: &str,
+    hashes: &[Hash],
+    rules: &[Acl],
+) -> Result<()> {
+    for part in rules.chunks(RULES_PER_REQUEST_MAX) {
+        let deleted = admin.delete_acls(part).await;
+        deleted.map_err(|error| Failure::client("deleting the rules of the user", &error))?;
+    }
+    change(admin, name, hashes, None).await
+}
+
+/// Fails if a new user of this name would get permissions at once.
+pub async fn check_no_rules(admin: &mut Admin<TokioEnv>, name: &str) -> Result<()> {
+    let (principal, acls) = (Principal::user(name), list_acls(admin).await?);
+    let own: Vec<_> = acls.iter().filter(|it| allows(it, &principal)).collect();
+    let Some(first) = own.first() else {
+        return Ok(());
+    };
+    let text = format!(
+        "the user was not created, because its name has rules already, maybe from a deleted user ({} in all): {first}",
+        own.len()
+    );
+    let next =
+        "delete them first, or give them to the new user with `ottla user create NAME --keep-acls`";
+    Err(Failure::new(Exit::Precondition, text).next(next).into())
+}
+
+fn allows(acl: &Acl, principal: &Principal) -> bool {
+    acl.principal == *principal && acl.permission == Permission::Allow
+}
+
+/// A cluster without an authorizer has none.
+async fn list_acls(admin: &mut Admin<TokioEnv>) -> Result<Vec<Acl>, Failure> {
+    match admin.list_acls().await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(Vec::new()),
+        listed => listed.map_err(|error| Failure::client("listing ACLs", &error)),
+    }
+}
+
+/// The mechanism with which `admin` logs in, if it does so as this user.
+pub fn mechanism_of(admin: &mut Admin<TokioEnv>, name: &str) -> Option<Mechanism> {
+    let login = admin.cluster().options().security.sasl.as_ref()?;
+    (login.user == name).then_some(login.mechanism)
+}
+
+/// Kafka changes one credential of a user in a request. The sender's own one comes last, because that ends its session.
 pub async fn change(
     admin: &mut Admin<TokioEnv>,
     name: &str,
     hashes: &[Hash],
     password: Option<&Secret>,
 ) -> Result<()> {
-    for hash in hashes {
+    let (own, mut hashes) = (mechanism_of(admin, name), hashes.to_vec());
+    hashes.sort_by_key(|it| own == Some(Mechanism::Scram(*it)));
+    for hash in &hashes {
         let what = format!(
             "changing {} of the user {name}",
             Mechanism::Scram(*hash).name()

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
+use admin::acl;
 use admin::confirm::Consent;
 use admin::connect::Connect;
 use admin::exit::{Exit, Failure};
 use admin::ids::fresh;
-use admin::output::{self, Output, rows, tell};
-use admin::user::{change, read_password, row, user_name};
+use admin::output::{self, Output, counted, rows, tell};
+use admin::user::{self, Rules, change, read_password, row, user_name};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::Admin;
@@ -27,6 +28,8 @@ pub struct UserArgs {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Create a user for SCRAM-SHA-256 and SCRAM-SHA-512.
+    ///
+    /// It refuses a name that ACLs allow something already, since they can be those of a deleted user.
     #[command(after_help = "\
 Examples:
   ottla user create bob
@@ -34,10 +37,16 @@ Examples:
 
 Needs: Alter on the cluster
 Replaces: kafka-configs.sh --alter --entity-type users")]
-    Create(Account),
+    Create {
+        #[command(flatten)]
+        account: Account,
+        /// Give the user the ACLs that name it already, as after a restore.
+        #[arg(long)]
+        keep_acls: bool,
+    },
     /// Change the password of a user.
     ///
-    /// Open connections go on until they have to reauthenticate (connections.max.reauth.ms).
+    /// Its sessions and its delegation tokens end.
     #[command(after_help = "\
 Examples:
   ottla user passwd alice --password-file - < password.txt
@@ -55,8 +64,7 @@ Replaces: kafka-configs.sh --describe --entity-type users")]
     List,
     /// Delete a user.
     ///
-    /// Its ACLs and its delegation tokens stay. Open connections go on until they have to reauthenticate; to stop
-    /// them at once, delete the ACLs, too.
+    /// Its sessions and its delegation tokens end, and the ACLs that allow it something are deleted.
     #[command(after_help = "\
 Examples:
   ottla user delete alice --yes
@@ -66,6 +74,9 @@ Replaces: kafka-configs.sh --alter --entity-type users --delete-config")]
     Delete {
         /// Name of the user.
         name: String,
+        /// Keep its ACLs, as for a user who logs in with a certificate from now on.
+        #[arg(long)]
+        keep_acls: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -93,7 +104,7 @@ rows! {
 
 pub fn run(args: &UserArgs, output: Output) -> Result<Exit> {
     let given = match &args.command {
-        Command::Create(it) | Command::Passwd(it) => {
+        Command::Create { account: it, .. } | Command::Passwd(it) => {
             it.password_file.as_deref().map(read_password).transpose()?
         }
         Command::List | Command::Delete { .. } => None,
@@ -117,31 +128,55 @@ pub fn run(args: &UserArgs, output: Output) -> Result<Exit> {
                     .map(|(name, hashes)| row(name, hashes))
                     .collect::<Vec<_>>(),
             )?,
-            Command::Create(it) if existing(&it.name).is_ok() => {
+            Command::Create { account: it, .. } if existing(&it.name).is_ok() => {
                 let text = format!("the user {} exists already", it.name);
                 return Err(Failure::new(Exit::Precondition, text)
                     .next("`ottla user passwd` changes its password")
                     .into());
             }
-            Command::Create(it) => set_password(admin, &it.name, given, output).await?,
+            Command::Create { account, keep_acls } => {
+                if !keep_acls {
+                    user::check_no_rules(admin, &account.name).await?;
+                }
+                set_password(admin, &account.name, given, output).await?;
+            }
             Command::Passwd(it) => {
                 existing(&it.name)?;
                 set_password(admin, &it.name, given, output).await?;
             }
-            Command::Delete { name, consent } => {
+            Command::Delete {
+                name,
+                keep_acls,
+                consent,
+            } => {
                 let hashes = existing(name)?;
-                if consent
-                    .to(&output::lines!("the user {name} will be deleted"), deadline)
-                    .await?
-                {
-                    change(admin, name, hashes, None).await?;
-                    tell!("deleted; the ACLs and tokens of {name} stay");
+                let rules = match keep_acls {
+                    true => Rules::default(),
+                    false => Rules::of(admin, name).await?,
+                };
+                if consent.to(&plan(name, &rules), deadline).await? {
+                    user::delete(admin, name, hashes, &rules.deleted).await?;
+                    let count = counted(rules.deleted.len(), "rule");
+                    tell!("deleted {name}, with its sessions, its tokens and {count}");
+                }
+                for (rule, why) in &rules.kept {
+                    tell!("this rule stays: {rule} ({why})");
                 }
                 output::list(output, &[row(name, hashes)])?;
             }
         }
         Ok(Exit::Ok)
     })
+}
+
+fn plan(name: &str, rules: &Rules) -> String {
+    match rules.deleted.is_empty() {
+        true => output::lines!("the user {name} will be deleted"),
+        false => output::lines!(
+            "the user {name} will be deleted, with these rules:\n{}",
+            output::Lines(output::table(Output::Table, &acl::rules(&rules.deleted)))
+        ),
+    }
 }
 
 async fn set_password(

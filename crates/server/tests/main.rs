@@ -30,3 +30,4 @@ mod streams;
 mod terminal;
 mod traces;
 mod trouble;
+mod users;

@@ -146,7 +146,7 @@ pub(super) async fn restore(
     if args.wants(Part::Acls) && !manifest.users.is_empty() {
         let users = printable(&manifest.users.join(", "));
         tell!(
-            "a backup has no passwords: these users need `ottla user create`, unless they exist: {users}"
+            "a backup has no passwords: these users need `ottla user create NAME --keep-acls`, unless they exist: {users}"
         );
     }
     left.iter().for_each(|it| tally.failed(it));

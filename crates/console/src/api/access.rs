@@ -34,7 +34,8 @@ pub(super) async fn set_password(call: Call<'_>) -> Answer {
             ));
         }
         (false, false) => return Err(no_user(&name)),
-        _ => {}
+        (false, true) => user::check_no_rules(call.admin, &name).await?,
+        (true, false) => {}
     }
     user::change(call.admin, &name, &Hash::ALL, Some(&Secret::new(password))).await?;
     Ok(json!({}))
@@ -44,8 +45,9 @@ pub(super) async fn delete_user(call: Call<'_>) -> Answer {
     let name = call.text("name")?;
     let users = call.admin.list_users().await.when("listing users")?;
     let hashes = users.get(name.as_str()).ok_or_else(|| no_user(&name))?;
-    user::change(call.admin, &name, hashes, None).await?;
-    Ok(json!({}))
+    let rules = user::Rules::of(call.admin, &name).await?;
+    user::delete(call.admin, &name, hashes, &rules.deleted).await?;
+    Ok(json!({ "kept_rules": rules.kept.len() }))
 }
 
 fn no_user(name: &str) -> Problem {

@@ -33,7 +33,7 @@ export function Access({ name }) {
 }
 
 const remove = (thing, text, call, body) => html`<${Opens} dialog=${Confirm} icon="remove" label="Delete ${thing}"
-  of=${{ title: `Delete ${thing}`, verb: "Delete", text, submit: () => post(call, body).then(() => `Deleted ${thing}`) }} />`;
+  of=${{ title: `Delete ${thing}`, verb: "Delete", text, submit: () => post(call, body).then((it) => `Deleted ${thing}${it.kept_rules ? ". Some of its rules stay: see Rules" : ""}`) }} />`;
 
 const adds = (dialog, text) => html`<${Opens} dialog=${dialog} kind="primary" icon="add">${text}<//>`;
 
@@ -42,7 +42,7 @@ function Users() {
     { title: "User", kind: "name", value: (it) => it.name },
     { title: "Mechanisms", show: (it) => html`<div class="row">${it.mechanisms.map((name) => html`<${Badge}>${name}<//>`)}</div>` },
     actions(({ name }) => html`<${Opens} dialog=${Password} of=${{ name }} icon="edit" label="Change the password of ${name}" />
-      ${remove(`the user ${name}`, "It cannot log in any more. Its rules and delegation tokens stay, and so do its open connections.", "users/delete", { name })}`),
+      ${remove(`the user ${name}`, "Its sessions and delegation tokens end, and the rules that allow it something are deleted.", "users/delete", { name })}`),
   ];
   return html`<${Loaded} query=${useQuery("users")}>${(rows) => html`<${Card}>
     <${Table} label="Users" filter="Filter users" columns=${columns} rows=${rows} id=${(it) => it.name}

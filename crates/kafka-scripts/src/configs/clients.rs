@@ -152,6 +152,10 @@ pub(super) async fn alter(
 async fn alter_passwords(admin: &mut Admin<TokioEnv>, user: &str, changes: Changes) -> Result<()> {
     // The broker accepts one change of a user in a request. All are checked before the first is sent.
     let mut requests = Vec::new();
+    // A change of the sender's own credential ends its session, so that one comes last.
+    let own = admin::user::mechanism_of(admin, user).map(|it| it.name());
+    let mut changes = Vec::from_iter(changes);
+    changes.sort_by_key(|(key, _)| own == Some(key.as_str()));
     for (key, value) in changes {
         let (name, mechanism) = (Str::from(user), hash(&key)? as i8);
         let mut request = AlterUserScramCredentialsRequest::default();
