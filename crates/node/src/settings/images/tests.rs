@@ -72,7 +72,7 @@ fn warnings(settings: &Settings) -> String {
 }
 
 #[test]
-fn only_the_image_listens_on_the_network_without_settings() {
+fn only_the_image_would_listen_on_the_network_without_settings() {
     let container = Container::with(&[]);
     let expected = [
         ("listeners", "PLAINTEXT://0.0.0.0:9092"),
@@ -86,6 +86,30 @@ fn only_the_image_listens_on_the_network_without_settings() {
         .unwrap();
     for settings in [with_one, outside] {
         assert_eq!(config(&settings).listeners[0].host, "localhost");
+    }
+}
+
+#[test]
+fn an_open_listener_must_be_asked_for() {
+    let container = Container::with(&[]);
+    let refusal = |words: &str| {
+        let settings = container.settings(words).unwrap();
+        let configured = security::configure(&settings, &mut config(&settings));
+        configured.err().map(|it| it.to_string())
+    };
+    let advertised = "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092";
+    assert!(refusal("").unwrap().contains(advertised));
+    let voter = "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9092";
+    let said = refusal(voter).unwrap();
+    assert!(said.contains("-X listeners=PLAINTEXT://a:9092"), "{said}");
+    for words in [
+        advertised,
+        "KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS=1@127.0.0.2:9092",
+        &format!("{voter} OTTLA_LISTENERS=PLAINTEXT://a:9092"),
+        &format!("{voter} KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:9092"),
+    ] {
+        assert_eq!(refusal(words), None, "{words}");
     }
 }
 

@@ -1,5 +1,5 @@
 //! Settings that work, and leave the node open. They are warnings, because Kafka's defaults are
-//! among them, and errors with `ottla.security.strict`.
+//! among them, and errors with `ottla.security.strict`. An open listener that nobody has asked for is always an error.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -14,7 +14,7 @@ use metadata::configs::validate::base_name;
 use security::Principal;
 
 use crate::schemas::SchemasConfig;
-use crate::settings::{Origin, Settings};
+use crate::settings::{Origin, Settings, images};
 
 /// Only the owner can use the files and directories that this process creates from now on.
 pub fn keep_new_files_private() {
@@ -42,6 +42,7 @@ pub(super) fn check(
         }
     }
     if !open.is_empty() {
+        check_is_asked_for(settings, &open.join(","), is_strict)?;
         // A strict node does not start, so it cannot create a user.
         let first_user = match is_strict {
             true => "; `ottla format --user NAME` creates the first user",
@@ -107,6 +108,26 @@ pub(super) fn check(
         tracing::warn!(target: "ottla::settings::security::exposure", event = "config_warning", "{finding}");
     }
     Ok(())
+}
+
+/// Without `listeners`, a voter listens where the others look for it, and the image without settings on all addresses.
+fn check_is_asked_for(settings: &Settings, open: &str, is_strict: bool) -> Result<()> {
+    let of_image = Origin::Environment(images::ROOT.to_owned());
+    let origin = |key| settings.origin(key).filter(|it| **it != of_image);
+    let is_asked_for = origin("listeners").is_some()
+        || matches!(origin("advertised.listeners"), Some(Origin::Environment(_)));
+    // A strict node refuses the listener in any case.
+    if is_asked_for || is_strict {
+        return Ok(());
+    }
+    let asking = match settings.origin("listeners") == Some(&of_image) {
+        true => "set the variable KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092".to_owned(),
+        false => format!("add `-X listeners={open}`"),
+    };
+    bail!(
+        "the node would listen on {open}, where everybody on the network gets in without a login, and no setting asks for that\n\
+         next: if you trust the network, {asking}; otherwise follow docs/operating/security.md"
+    )
 }
 
 /// The settings that make the open listeners require a login. The map replaces the old one, so it has all listeners.
