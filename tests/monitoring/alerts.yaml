@@ -31,6 +31,7 @@ tests:
       - {series: ottla_damaged_replicas, values: 1x10}
       - {series: ottla_log_dir_kept_records, values: 1x10}
       - {series: ottla_scrape_complete, values: 0x10}
+      - {series: ottla_scrape_names_hidden, values: 1x10}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="UncleanLeaderElection", alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname=~"DiskUnusable|DiskSlow|ClockJumped", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 3}]}
@@ -39,7 +40,7 @@ tests:
       - {expr: 'count(ALERTS{alertname="OfflineLogDirectoryCount", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="CommittedRecordsKept", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="UnusableReplicas", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
-      - {expr: 'count(ALERTS{alertname="MetricsAreMissing", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname=~"MetricsAreMissing|NamesAreHidden", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 2}]}
   - name: a client fills one node, and another node has loaded too much
     interval: 1m
     input_series:

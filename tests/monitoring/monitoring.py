@@ -13,7 +13,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent / "clients"), str(HERE.parent / "security")]
 import metrics_page  # noqa: E402
-from prometheus import SHIPPED, Prometheus, expressions, get  # noqa: E402
+from prometheus import SHIPPED, TOKEN, Prometheus, expressions, get  # noqa: E402
 from run import Missing  # noqa: E402
 from sandbox import Site, until  # noqa: E402
 from support.broker import Results  # noqa: E402
@@ -46,7 +46,7 @@ class Story:
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT,SSL:SSL",
             "controller.quorum.voters=1@localhost:9091,2@localhost:9092,3@localhost:9093",
             f"ottla.objects.url=file://{self.site.folder}/bucket",
-            "sasl.enabled.mechanisms=SCRAM-SHA-512" if n == 1 else "",
+            f"sasl.enabled.mechanisms=SCRAM-SHA-512\nottla.metrics.token={TOKEN}" if n == 1 else "",
             "ssl.keystore.location=expiring.pem" if n == 2 else "",
             "ottla.schemas.listener=127.0.0.1:0" if n == 3 else "",
             "transaction.state.log.num.partitions=1\noffsets.topic.num.partitions=3\nottla.disk.reserve.bytes=0",
@@ -143,6 +143,9 @@ class Story:
         self.has_series([logins("successful"), logins("failed"), 'ottla_rejected_requests_total{reason="authentication"} > 0'])
         self.shows('kafka_server_socket_server_metrics_connection_count{listener="LOGIN"}', 0)
         self.shows("ottla_listener_open_without_authentication", 0, 0, 0, 0, 0, 1)
+        self.shows("ottla_scrape_names_hidden", 0, 0, 0)
+        status, text = get(self.http[1], "/metrics")
+        assert status == 200 and "ottla_scrape_names_hidden 1" in text and not re.search("(topic|consumergroup|principal)=", text)
         self.answers(1, "/api/v1/session", 200, "map=PLAINTEXT:PLAINTEXT,OPEN:SASL_SSL,LOGIN:SASL_PLAINTEXT")
 
     def no_panel_is_empty(self):

@@ -13,6 +13,7 @@ from support.broker import ROOT
 SHIPPED = ROOT / "crates/server/dist/monitoring"
 # The other variables of boards are set to "all".
 VARIABLES = {"job": "ottla", "__rate_interval": "5m", "kubernetes_namespace": "test", "strimzi_cluster_name": "trio"}
+TOKEN = "the-token-of-prometheus"
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -51,7 +52,7 @@ class Prometheus:
         self.address = site.ports("127.0.0.1:9090")
         labels = {"namespace": "test", "container": "kafka", "strimzi_io_cluster": "trio", "strimzi_io_name": "trio-kafka"}
         targets = [{"targets": [at], "labels": labels | {"kubernetes_pod_name": f"trio-{n}"}} for n, at in nodes.items()]
-        job = {"job_name": "ottla", "scrape_interval": "1s", "static_configs": targets}
+        job = {"job_name": "ottla", "scrape_interval": "1s", "static_configs": targets, "authorization": {"credentials": TOKEN}}
         config = {"global": {"evaluation_interval": "1s"}, "rule_files": [str(SHIPPED / "*.yaml")], "scrape_configs": [job]}
         site.write("prometheus.yaml", json.dumps(config))
         server = program("prometheus", "prometheus")

@@ -19,6 +19,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
 from run import CLIENTS, Member, Missing, java  # noqa: E402
+from access import access  # noqa: E402
 from provider import key_set, token  # noqa: E402
 from sandbox import GUIDE, Site, until  # noqa: E402
 from siege import SECRET, ask, besiege, request, sized, trusting  # noqa: E402
@@ -414,7 +415,7 @@ def limits(site):
     assert float(waited[1]) > 0
 
 
-PARTS = {part.__name__: part for part in (settings, production, controller, limits, certificates, stores, tokens, outage, siege, guide)}
+PARTS = {part.__name__: part for part in (settings, production, access, controller, limits, certificates, stores, tokens, outage, siege, guide)}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("parts", nargs="*", default=PARTS, help=", ".join(PARTS))
 parser.add_argument("--seconds", type=int, default=3, help="how long the siege lasts")

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use broker::BrokerConfig;
 use broker::flight::FlightRecorder;
-use broker::monitor::{DirSample, GroupLag, Monitor as Generic, Replicas, Sample, Survey, Tracer};
+use broker::monitor::{DirSample, Monitor as Generic, Replicas, Sample, Survey, Tracer};
 use env::watch;
 use env_tokio::TokioEnv;
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::findings::{DirTrouble, DiskReport};
+use protocol::Str;
 use protocol::describe_quorum_response::PartitionData;
 use types::BrokerId;
 
@@ -31,7 +32,7 @@ pub trait Monitor: Send + Sync {
     fn are_logs_open(&self) -> watch::Receiver<bool>;
     fn disk_troubles(&self) -> Vec<DirTrouble>;
     fn disk_report(&self) -> BoxFuture<'_, DiskReport>;
-    fn is_visible_to(&self, address: IpAddr, groups: &[GroupLag]) -> bool;
+    fn is_visible_to(&self, address: IpAddr, groups: &[Str]) -> bool;
     fn is_alive(&self) -> BoxFuture<'_, bool>;
     fn sample(&self) -> BoxFuture<'_, Sample>;
     fn survey(&self) -> BoxFuture<'_, Survey>;
@@ -101,7 +102,7 @@ impl Monitor for Generic<TokioEnv> {
         Box::pin(Generic::disk_report(self))
     }
 
-    fn is_visible_to(&self, address: IpAddr, groups: &[GroupLag]) -> bool {
+    fn is_visible_to(&self, address: IpAddr, groups: &[Str]) -> bool {
         Generic::is_visible_to(self, address, groups)
     }
 

@@ -13,10 +13,14 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use connect::{Body, Running};
 use env_tokio::TokioEnv;
-use http::{Basic, Peer, Tls};
+use http::{Basic, Hosts, Peer, Tls};
 use security::Secret;
 
 use crate::arguments::Run;
+use crate::machine;
+
+/// Probes have no password, and any `Host`.
+const PROBE: &str = "/health";
 
 /// Who may use the API.
 pub(crate) enum Guard {
@@ -38,7 +42,10 @@ pub(crate) fn router(worker: Running<TokioEnv>, guard: Guard) -> Router {
 }
 
 pub(crate) fn options(arguments: &Run) -> Result<http::Options> {
-    let mut options = http::Options::default();
+    let mut options = http::Options {
+        hosts: hosts(arguments),
+        ..http::Options::default()
+    };
     options.limits.connections_max = 256;
     options.limits.body_bytes_max = connect::BODY_BYTES_MAX as u64;
     if let Some(path) = &arguments.tls_config {
@@ -56,6 +63,17 @@ pub(crate) fn options(arguments: &Run) -> Result<http::Options> {
         }
     }
     Ok(options)
+}
+
+fn hosts(arguments: &Run) -> Hosts {
+    if arguments.password_file.is_some() {
+        return Hosts::any();
+    }
+    Hosts::named_by("--api-host")
+        .with_probes(&[PROBE])
+        .with_names(&arguments.api_host)
+        .with_names([&arguments.listen.0])
+        .with_names(machine::host_name().filter(|_| arguments.allow_anonymous))
 }
 
 impl Guard {
@@ -77,7 +95,7 @@ impl Guard {
         }
         match self {
             Guard::Everybody => None,
-            Guard::Local => (!peer.is_local(headers)).then(|| {
+            Guard::Local => (!peer.is_direct(headers)).then(|| {
                 let message = "Use localhost without a proxy, or start the worker with --password-file or --allow-anonymous.";
                 connect::Response::error(403, message)
             }),
@@ -123,8 +141,7 @@ async fn handle(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    // Probes have no password.
-    if uri.path() != "/health"
+    if uri.path() != PROBE
         && let Some(refusal) = api.guard.refusal(&peer, &headers)
     {
         return to_http(refusal);

@@ -38,12 +38,15 @@ pub(crate) struct Run {
     /// The address of the REST API. Any but a loopback address needs --password-file or --allow-anonymous.
     #[arg(long, default_value = "127.0.0.1:8083", value_name = "HOST:PORT", value_parser = address)]
     pub listen: (String, u16),
-    /// The users of the REST API, with one USER=PASSWORD on each line.
-    #[arg(long, value_name = "FILE")]
+    /// The users of the REST API, with one USER=PASSWORD on each line. If it is given twice, the last one counts.
+    #[arg(long, value_name = "FILE", overrides_with = "password_file")]
     pub password_file: Option<PathBuf>,
     /// Let everybody who can reach the REST API control the connectors.
     #[arg(long, conflicts_with = "password_file")]
     pub allow_anonymous: bool,
+    /// A further name under which a REST API without passwords can be reached. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "password_file", value_parser = http::Hosts::parse_name)]
+    pub api_host: Vec<String>,
     /// Let object sinks use the cloud's role of this machine or pod, with store.credentials=role.
     #[arg(long)]
     pub allow_cloud_role: bool,

@@ -23,3 +23,8 @@ impl connect::Machine for ThisMachine {
         }
     }
 }
+
+pub(crate) fn host_name() -> Option<String> {
+    let name = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/etc/hostname"));
+    Some(name.ok()?.trim().to_owned())
+}

@@ -18,6 +18,7 @@ use tracing::Level;
 use crate::api::{self, Guard};
 use crate::arguments::Run;
 use crate::connector_file::ConnectorFile;
+use crate::machine;
 
 const REQUEST_GRACE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -121,13 +122,8 @@ fn check_exposure(address: SocketAddr, guard: &Guard, has_tls: bool) -> Result<(
 
 /// Many workers can listen on 0.0.0.0 with the same port.
 fn default_id(address: SocketAddr) -> String {
-    let host = || {
-        std::env::var("HOSTNAME")
-            .or_else(|_| std::fs::read_to_string("/etc/hostname"))
-            .ok()
-    };
-    match address.ip().is_unspecified().then(host).flatten() {
-        Some(host) => format!("{}:{}", host.trim(), address.port()),
+    match machine::host_name().filter(|_| address.ip().is_unspecified()) {
+        Some(host) => format!("{host}:{}", address.port()),
         None => address.to_string(),
     }
 }

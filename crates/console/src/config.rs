@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use admin::address::is_wildcard;
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use broker::config::address;
 use broker::{BrokerConfig, ListenerConfig, ListenerSecurity};
 use connect_http::Workers;
+use http::Hosts;
 use pki::Properties;
 use security::sasl::Mechanism;
 
@@ -29,7 +30,7 @@ pub struct ConsoleConfig {
     /// The settings that make the open listeners require a login.
     pub securing_lines: [String; 3],
     /// In lower case.
-    pub(super) hosts: Vec<String>,
+    pub hosts: Vec<String>,
     /// The error says why no listener fits.
     pub(super) entrance: Result<Entrance, &'static str>,
     pub(super) connect: Option<Workers>,
@@ -57,24 +58,19 @@ impl ConsoleConfig {
         }
         let is_read_only = mode == Some("read-only");
         let properties = Properties::new(settings);
-        let hosts = properties.list(HOSTS);
-        for host in &hosts {
-            let is_name =
-                !host.contains(['/', ':', '*']) || host.parse::<std::net::IpAddr>().is_ok();
-            ensure!(
-                is_name,
-                "{HOSTS} has `{host}`: write a name or an address, without `https://`, a port or `*`"
-            );
-        }
+        let parse = |name: &str| {
+            Hosts::parse_name(name).map_err(|why| anyhow!("{HOSTS} has `{name}`: {why}"))
+        };
+        let hosts = properties.list(HOSTS).into_iter().map(parse);
         let console = ConsoleConfig {
             is_read_only,
             securing_lines,
-            hosts: hosts.iter().map(|it| it.to_ascii_lowercase()).collect(),
+            hosts: hosts.collect::<Result<_>>()?,
             entrance: Entrance::choose(&properties, config),
             connect: Workers::of_variables()?,
         };
         ensure!(
-            hosts.is_empty()
+            console.hosts.is_empty()
                 || console.has_login()
                 || !config.listeners.iter().any(|it| config.serves_clients(it)),
             "{HOSTS} opens the console to other machines, which needs a login: add a listener with SCRAM or PLAIN"

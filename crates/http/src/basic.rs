@@ -1,4 +1,4 @@
-//! HTTP Basic authentication (RFC 7617). The caller checks the password.
+//! HTTP Basic authentication (RFC 7617) and bearer tokens (RFC 6750). The caller checks the secret.
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
@@ -31,6 +31,11 @@ impl Basic {
             (Some(_), Some(_)) => Err(InvalidBasic),
         }
     }
+}
+
+pub fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 fn parse(value: &str) -> Option<Basic> {

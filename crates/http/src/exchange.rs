@@ -87,6 +87,10 @@ async fn route(
     if let Some(host) = host_of_target(&request) {
         request.headers_mut().insert(HOST, host);
     }
+    let hosts = &shared.options.hosts;
+    if let Some(refusal) = hosts.refusal(request.uri().path(), request.headers()) {
+        return ([(CONNECTION, "close")], refusal).into_response();
+    }
     request.extensions_mut().insert(peer);
     let (head, body) = request.into_parts();
     let body = RequestBody::new(body, progress.clone(), shared.options.limits.body_bytes_max);

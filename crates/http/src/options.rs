@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use channel::TlsAcceptor;
 
-use crate::Counters;
+use crate::{Counters, Hosts};
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub limits: Limits,
     pub tls: Tls,
+    pub hosts: Hosts,
     /// The caller keeps a clone, so that a route of the same server can report the counts.
     pub counters: Arc<Counters>,
 }

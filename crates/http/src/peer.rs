@@ -3,10 +3,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 use axum::extract::FromRequestParts;
-use axum::http::header::HOST;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use security::Principal;
+
+use crate::hosts::{host, is_fixed};
 
 /// The other end of a request's connection. A handler takes it as an argument.
 #[derive(Clone, Debug)]
@@ -27,16 +28,18 @@ impl Peer {
         }
     }
 
-    /// Whether a request comes from this machine, and neither through a proxy nor from a foreign page in a browser
-    /// there. Such a page can make its own name resolve to 127.0.0.1 (DNS rebinding).
-    pub fn is_local(&self, headers: &HeaderMap) -> bool {
-        let host = host(headers);
+    /// Whether a request comes from this machine, and not through a proxy.
+    pub fn is_direct(&self, headers: &HeaderMap) -> bool {
         let is_proxied = ["forwarded", "x-forwarded-for", "x-real-ip", "via"]
             .iter()
             .any(|it| headers.contains_key(*it));
-        self.address.ip().is_loopback()
-            && !is_proxied
-            && (host == "localhost" || host.parse::<IpAddr>().is_ok())
+        self.address.ip().is_loopback() && !is_proxied
+    }
+
+    /// Whether a request is direct, and for `localhost` or an IP address. Under another name, it can come from a foreign
+    /// page in a browser, or through a proxy that does not say so.
+    pub fn is_local(&self, headers: &HeaderMap) -> bool {
+        self.is_direct(headers) && is_fixed(&host(headers))
     }
 
     /// The address for the audit log: that of the peer, or the one that a proxy on this machine has added.
@@ -60,19 +63,10 @@ impl<S: Sync> FromRequestParts<S> for Peer {
     }
 }
 
-/// The name by which the sender knows this server: in lower case, and without a port or brackets.
-pub fn host(headers: &HeaderMap) -> String {
-    let whole = headers.get(HOST).and_then(|it| it.to_str().ok());
-    let whole = whole.unwrap_or_default();
-    let host = match whole.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => host,
-        _ => whole,
-    };
-    host.trim_matches(['[', ']']).to_ascii_lowercase()
-}
-
 #[cfg(test)]
 mod tests {
+    use axum::http::header::HOST;
+
     use super::*;
 
     fn peer(address: &str) -> Peer {

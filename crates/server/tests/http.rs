@@ -204,12 +204,82 @@ fn a_stranger_sees_no_more_than_on_the_wire() {
     for (setting, expected) in [
         ("super.users=User:ANONYMOUS", [true; 3]),
         ("super.users=User:admin", [false; 3]),
-        ("ottla.http.listener=127.0.0.1:0", [true, false, false]),
+        ("ottla.http.listener=127.0.0.1:0", [false; 3]),
     ] {
         node = Node::start_in(node.stop().1, |command| {
             command.args(["-X", AUTHORIZER, "-X", setting]);
         });
         assert_eq!(shown(&node), expected, "{setting}");
+    }
+}
+
+#[test]
+fn the_metrics_name_a_protected_topic_only_for_the_token() {
+    let node = Node::start_with(|command| {
+        command.env("OTTLA_OTTLA_METRICS_TOKEN", "0123456789abcdef");
+        command.args([
+            "-Xottla.disk.reserve.bytes=0",
+            "-Xottla.http.listener=127.0.0.1:0",
+        ]);
+        command.args([
+            "-Xauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "-Xallow.everyone.if.no.acl.found=true",
+        ]);
+    });
+    script(
+        &node,
+        "ottla topic create salaries; ottla acl create alice read topic:salaries",
+    );
+    let scrape = |login: &str| {
+        let request = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\n{login}\r\n");
+        let (status, body) = send(&node, &request);
+        let is_hidden = body.contains("ottla_scrape_names_hidden 1");
+        (status, body.contains("salaries"), is_hidden)
+    };
+    // The second one is `prometheus:0123456789abcdef`.
+    for login in [
+        "Bearer 0123456789abcdef",
+        "Basic cHJvbWV0aGV1czowMTIzNDU2Nzg5YWJjZGVm",
+    ] {
+        let header = format!("Authorization: {login}\r\n");
+        assert_eq!(scrape(&header), (200, true, false));
+        assert_eq!(scrape(""), (200, false, true));
+    }
+    assert_eq!(scrape("Authorization: Bearer 0\r\n"), (401, false, false));
+}
+
+#[test]
+fn ports_without_a_login_know_their_names() {
+    let node = start(&[
+        "ottla.http.hosts=events.example.com",
+        "ottla.schemas.listener=127.0.0.1:0",
+    ]);
+    let status = |port: &str, path: &str, host: &str| {
+        let address = node.ready[port].as_str().unwrap();
+        let mut stream = TcpStream::connect(address.trim_start_matches("http://")).unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        (
+            response[9..12].to_owned(),
+            response.contains("add the name to ottla.http.hosts"),
+        )
+    };
+    let (passed, refused) = (("200".to_owned(), false), ("403".to_owned(), true));
+    for (port, path) in [("http", "/metrics"), ("schemas", "/subjects")] {
+        for host in ["192.0.2.1:80", "[::1]", "localhost", "events.example.com:1"] {
+            assert_eq!(status(port, path, host), passed, "{port} {host}");
+        }
+        assert_eq!(status(port, path, "example.org"), refused, "{port}");
+    }
+    for probe in [
+        "/livez",
+        "/startupz",
+        "/readyz?caught-up",
+        "/healthz/cluster",
+    ] {
+        assert_eq!(status("http", probe, "example.org"), passed, "{probe}");
     }
 }
 
@@ -249,7 +319,7 @@ fn a_stranger_sees_no_offsets_of_a_group_that_it_may_not_describe() {
     );
     await_text(&node, "/metrics", "payroll");
     script(&node, "ottla acl create alice read group:payroll");
-    await_text(&node, "/metrics", "groups are left out");
+    await_text(&node, "/metrics", "ottla_scrape_names_hidden 1");
     script(
         &node,
         "ottla acl create alice read topic:t; ottla acl create ANONYMOUS describe topic:t

@@ -313,13 +313,21 @@ impl<E: Env> Monitor<E> {
     }
 
     /// Whether a client at `address` could describe the cluster, all topics and `groups` without a login.
+    ///
+    /// If one listener for clients has a login, the answer is no. An open listener beside it is usually meant for the nodes.
     #[must_use]
-    pub fn is_visible_to(&self, address: IpAddr, groups: &[GroupLag]) -> bool {
+    pub fn is_visible_to(&self, address: IpAddr, groups: &[protocol::Str]) -> bool {
         let config = self.config();
-        let lets_in = |it: &ListenerConfig| {
+        let has_login = |it: &ListenerConfig| {
             (config.serves_clients(it) || config.cluster.roles == Roles::Controller)
-                && !config.security.listener(&it.name).authenticates()
+                && config.security.listener(&it.name).authenticates()
         };
+        if config.listeners.iter().any(has_login) {
+            return false;
+        }
+        if config.security.authorizer.is_none() {
+            return true;
+        }
         let stranger = Arc::new(Identity {
             address,
             ..Identity::NOBODY
@@ -332,10 +340,9 @@ impl<E: Env> Monitor<E> {
             ApiKey::METADATA,
             needs,
         );
-        config.listeners.iter().any(lets_in)
-            && access.allows_cluster(Describe)
+        access.allows_cluster(Describe)
             && (self.image().topics()).all(|topic| access.allows(Describe, Topic, &topic.name))
-            && (groups.iter()).all(|group| access.allows(Describe, Group, &group.group_id))
+            && (groups.iter()).all(|group| access.allows(Describe, Group, group))
     }
 
     async fn dir(&self, dir: &DataDir) -> DirSample {

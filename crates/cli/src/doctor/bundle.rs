@@ -125,7 +125,10 @@ fn collect(args: &Bundle) -> Result<Vec<(String, Result<Vec<u8>>)>> {
     let (settings, machine) = (args.host.settings()?.effective(), host::run(&args.host)?);
     let mut files = vec![
         ("doctor-host.json".to_owned(), json(&machine.0)),
-        ("configuration.json".to_owned(), json(&shown(settings))),
+        (
+            "configuration.json".to_owned(),
+            json(&shown(settings.clone())),
+        ),
     ];
     // All start at once: if the cluster is down, each waits for its timeout.
     let mut children = vec![("version", start("version", &[]))];
@@ -148,7 +151,7 @@ fn collect(args: &Bundle) -> Result<Vec<(String, Result<Vec<u8>>)>> {
     for (number, address) in (1..).zip(&args.metrics) {
         files.push((
             format!("metrics-{number}.txt"),
-            metrics(address, &args.connect),
+            metrics(address, settings.get("ottla.metrics.token"), &args.connect),
         ));
     }
     Ok(files)
@@ -170,8 +173,10 @@ fn finish(child: Result<Child>) -> Result<Vec<u8>> {
     Ok(ended.stdout)
 }
 
-fn metrics(address: &str, connect: &Connect) -> Result<Vec<u8>> {
-    let url = format!("http://{address}/metrics");
+fn metrics(address: &str, token: Option<&String>, connect: &Connect) -> Result<Vec<u8>> {
+    let escape = |it: &String| String::from_iter(it.bytes().map(|it| format!("%{it:02x}")));
+    let login = token.map(|it| format!("ottla:{}@", escape(it)));
+    let url = format!("http://{}{address}/metrics", login.unwrap_or_default());
     pki::web::get(&url, connect.timeout, 256 << 20)
 }
 

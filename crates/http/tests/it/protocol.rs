@@ -125,6 +125,8 @@ async fn a_target_in_absolute_form_is_routed_and_names_the_host() {
         let expected = format!("{own} false User:ANONYMOUS {host}");
         assert_eq!(client.ask(&request(line)).await.text(), (200, &*expected));
     }
+    let foreign = request("GET http://example.com/who");
+    assert_eq!(client.ask(&foreign).await.status, 403);
 }
 
 #[tokio::test]

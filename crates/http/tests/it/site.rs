@@ -13,7 +13,7 @@ use env::Network as _;
 use env_tokio::TokioSpawner;
 use env_tokio::net::TokioNetwork;
 use futures_util::{StreamExt as _, stream};
-use ottla_http::{Counters, Limits, Options, Peer, Server, Tls};
+use ottla_http::{Counters, Hosts, Limits, Options, Peer, Server, Tls};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -86,6 +86,7 @@ impl Site {
         let spawner = TokioSpawner::new(tokio::runtime::Handle::current());
         let counters = Arc::<Counters>::default();
         let options = Options {
+            hosts: Hosts::default().with_names(["example.org"]),
             limits,
             tls,
             counters: counters.clone(),

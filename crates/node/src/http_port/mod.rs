@@ -3,12 +3,14 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `port` | where the node listens |
+//! | `access` | the names of the port, and the token for the metrics |
 //! | `routes` | the paths of the port, and who sees the metrics |
 //! | `probes` | `/livez`, `/startupz`, `/readyz` |
 //! | `aside` | the threads of the port |
 //!
 //! The crate `http` serves the routes. `/` and `/api/v1` come from the crate `console`.
 
+pub(crate) mod access;
 pub(crate) mod aside;
 pub(crate) mod port;
 pub(crate) mod probes;
@@ -21,16 +23,16 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, Result};
 use broker_tokio::Monitor;
-use bytes::Bytes;
 use console::overview::Overview;
 use console::{Console, ConsoleConfig, Host};
 use env::{Env as _, Listener as _};
 use env_tokio::TokioEnv;
 use http::{Options, Recent, Tls};
 
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Scrape};
 use crate::schemas::Schemas;
 
+pub(crate) use self::access::Access;
 pub(crate) use self::port::Port;
 pub(crate) use self::probes::is_behind;
 
@@ -39,13 +41,12 @@ pub const BOOTSTRAP_HEADER: &str = "Ottla-Bootstrap";
 
 pub(crate) struct Http {
     pub address: SocketAddr,
-    /// Whether the operator has chosen the address.
-    is_chosen: bool,
+    access: Access,
     monitor: OnceLock<Arc<dyn Monitor>>,
     is_stopping: AtomicBool,
     has_caught_up: AtomicBool,
     metrics: Arc<Metrics>,
-    scrape: Recent<Bytes>,
+    scrape: Recent<Arc<Scrape>>,
     overview: Arc<Recent<Arc<Overview>>>,
     console: Option<Arc<Console>>,
 }
@@ -55,6 +56,7 @@ impl Http {
     pub async fn start(
         env: &TokioEnv,
         port: &Port,
+        access: Access,
         console: Option<ConsoleConfig>,
         schemas: Option<Arc<Schemas>>,
     ) -> Result<Option<Arc<Http>>> {
@@ -77,15 +79,20 @@ impl Http {
             overview: overview.clone(),
             schemas: source,
         };
+        let hosts = (access.hosts.clone().with_probes(routes::PROBES))
+            .with_names(port.host())
+            .with_names(console.iter().flat_map(|it| &it.hosts));
         let console = console.map(|config| Arc::new(Console::new(config, host)));
         let certificate = console.as_deref().and_then(Console::certificate);
+        let certificate = certificate.or(access.certificate.clone());
         let options = Options {
             tls: certificate.map_or(Tls::Off, Tls::Optional),
+            hosts,
             ..Options::default()
         };
         let http = Arc::new(Http {
             address,
-            is_chosen: matches!(port, Port::Chosen(..)),
+            access,
             monitor: OnceLock::new(),
             is_stopping: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),

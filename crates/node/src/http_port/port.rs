@@ -3,9 +3,9 @@
 use admin::address::parse_address;
 use admin::exit::{Exit, Failure};
 use anyhow::{Context as _, Result};
-use broker::BrokerConfig;
-use broker::config::address;
-use env::{Env as _, Listener as _, Network as _};
+use broker::config::{address, is_local_host};
+use broker::{BrokerConfig, ListenerConfig};
+use env::{Env as _, Network as _};
 use env_tokio::TokioEnv;
 use env_tokio::net::TokioListener;
 
@@ -47,6 +47,31 @@ impl Port {
         }
     }
 
+    /// The host that the operator has chosen.
+    pub(super) fn host(&self) -> Option<&str> {
+        match self {
+            Port::Chosen(host, _) => Some(host),
+            Port::Off | Port::FirstFree(_) => None,
+        }
+    }
+
+    /// Warns if the network reads the names that every local client can see.
+    pub(crate) fn warn_of_exposure(&self, config: &BrokerConfig) {
+        let has_login = |it: &ListenerConfig| config.security.listener(&it.name).authenticates();
+        if let Port::Chosen(host, port) = self
+            && !is_local_host(host)
+            && !config.listeners.iter().any(has_login)
+        {
+            tracing::warn!(
+                target: "ottla::http::port",
+                event = "config_warning",
+                "clients need no login, so whoever can reach {} reads the names of topics and groups in the metrics: \
+                 let only your monitoring reach it",
+                address(host, *port)
+            );
+        }
+    }
+
     pub(super) async fn listen(&self, env: &TokioEnv) -> Result<Option<TokioListener>> {
         match self {
             Port::Off => Ok(None),
@@ -59,13 +84,6 @@ impl Port {
                     )
                     .next(format!("set {KEY} to another HOST:PORT, or to `off`"))
                 })?;
-                if !listener.local_addr().ip().is_loopback() {
-                    tracing::warn!(
-                        target: "ottla::http::port",
-                        event = "config_warning",
-                        "whoever can reach {at} reads the metrics, with the names of topics and groups: let only your monitoring reach it"
-                    );
-                }
                 Ok(Some(listener))
             }
             Port::FirstFree(ports) => {

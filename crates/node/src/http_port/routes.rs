@@ -2,14 +2,13 @@
 //!
 //! This file decides who sees the metrics (docs/internals/design-notes.md). The console has rules of its own.
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use admin::cluster::health::BROKEN;
 use axum::Router;
 use axum::extract::{RawQuery, State};
-use axum::http::header::{ALLOW, CONTENT_TYPE};
+use axum::http::header::{ALLOW, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
@@ -19,7 +18,10 @@ use console::overview::Overview;
 use http::Peer;
 use serde_json::json;
 
+use super::access::{Shown, TOKEN};
 use super::{BOOTSTRAP_HEADER, Http, probes};
+
+pub(super) const PROBES: &[&str] = &["/livez", "/startupz", "/readyz", "/healthz/cluster"];
 
 type Shared = State<Arc<Http>>;
 
@@ -70,22 +72,34 @@ async fn ready(State(port): Shared, RawQuery(query): RawQuery) -> Response {
     probes::ready(port.monitor.get(), is_stopping, has_caught_up)
 }
 
+/// The series with names go to the holder of the token, and to those who could see the names as an anonymous client.
 async fn metrics(State(port): Shared, peer: Peer, headers: HeaderMap) -> Response {
-    if port.address.ip().is_loopback() && !peer.is_local(&headers) {
-        let text = "The metrics have no login. Open them as localhost and without a proxy, or set ottla.http.listener.";
-        return http::text(StatusCode::FORBIDDEN, text);
+    let shown = port.access.shown(&headers);
+    if shown == Shown::WrongToken {
+        let text = format!("This is not the node's {TOKEN}.");
+        let refusal = http::text(StatusCode::UNAUTHORIZED, &text);
+        return ([(WWW_AUTHENTICATE, "Bearer")], refusal).into_response();
     }
-    let Some(monitor) = port.monitor.get().cloned() else {
+    if shown == Shown::Nothing && port.address.ip().is_loopback() && !peer.is_direct(&headers) {
+        let text = format!(
+            "The metrics are only for this machine. Open them without a proxy, send {TOKEN}, or set ottla.http.listener."
+        );
+        return http::text(StatusCode::FORBIDDEN, &text);
+    }
+    let Some(monitor) = port.monitor.get() else {
         return probes::started(None).await;
     };
-    let (metrics, is_chosen) = (port.metrics.clone(), port.is_chosen);
+    let (metrics, sampled) = (port.metrics.clone(), monitor.clone());
     let scrape = port.scrape.get(async move {
-        let sample = monitor.sample().await;
-        let has_names =
-            is_chosen || monitor.is_visible_to(Ipv4Addr::LOCALHOST.into(), &sample.groups);
-        metrics.write(monitor.config(), &sample, has_names)
+        let sample = sampled.sample().await;
+        Arc::new(metrics.write(sampled.config(), &sample))
     });
-    ([(CONTENT_TYPE, crate::metrics::CONTENT_TYPE)], scrape.await).into_response()
+    let (scrape, address) = (scrape.await, peer.address.ip().to_canonical());
+    let text = match shown == Shown::Token || monitor.is_visible_to(address, &scrape.groups) {
+        true => scrape.with_names.clone(),
+        false => scrape.without_names.clone(),
+    };
+    ([(CONTENT_TYPE, crate::metrics::CONTENT_TYPE)], text).into_response()
 }
 
 async fn health(State(port): Shared, peer: Peer, headers: HeaderMap) -> Response {

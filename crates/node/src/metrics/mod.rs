@@ -24,6 +24,7 @@ use std::time::{Duration, Instant, SystemTime};
 use broker::monitor::{QuorumCounts, Sample};
 use broker::{BrokerConfig, Roles};
 use bytes::Bytes;
+use protocol::Str;
 use text::prometheus::Text;
 use tokio::runtime::{Handle, RuntimeMetrics};
 
@@ -45,6 +46,15 @@ pub(super) struct Metrics {
     windows: Mutex<[Totals; 2]>,
     /// The last text. The next one uses its memory again, because the kernel must clear new memory first.
     last: Mutex<Bytes>,
+}
+
+/// The metrics of one moment.
+pub(super) struct Scrape {
+    pub with_names: Bytes,
+    /// Has no series that names a topic, a group or a user.
+    pub without_names: Bytes,
+    /// The groups that are named.
+    pub groups: Vec<Str>,
 }
 
 #[derive(Clone, Copy)]
@@ -72,12 +82,11 @@ impl Metrics {
         }
     }
 
-    /// Without `has_names`, series that name a topic or a group are left out.
-    pub fn write(&self, config: &BrokerConfig, sample: &Sample, has_names: bool) -> Bytes {
+    pub fn write(&self, config: &BrokerConfig, sample: &Sample) -> Scrape {
         let (before, now) = self.window(sample);
         let span = now.at - before.at;
         let mut last = self.last.lock().expect("no holder of this lock panics");
-        let expected = usize::from(has_names) * sample.replicas.len() * REPLICA_BYTES;
+        let expected = sample.replicas.len() * REPLICA_BYTES;
         let mut text = reuse(std::mem::take(&mut last), expected);
         process::write(
             &mut text,
@@ -103,17 +112,22 @@ impl Metrics {
         if config.cluster.roles != Roles::Controller {
             partitions::write_totals(&mut text, sample, &partitions);
         }
-        if has_names {
-            partitions::write_each(&mut text, sample, &partitions);
-            groups::write(&mut text, &sample.groups, sample.groups_omitted);
-            queues::write(&mut text, &sample.given_up);
-            client_state::write_holders(&mut text, &sample.client_state);
-            clients::write(&mut text, &sample.pushes);
-        } else {
-            text.0.push_str("# Topics and groups are left out, because clients need a login or rights to see them. Set ottla.http.listener to show them here.\n");
-        }
+        let mut without_names = Text(text.0.clone());
+        write_are_names_hidden(&mut without_names, true);
+        write_are_names_hidden(&mut text, false);
+        partitions::write_each(&mut text, sample, &partitions);
+        groups::write(&mut text, &sample.groups, sample.groups_omitted);
+        queues::write(&mut text, &sample.given_up);
+        client_state::write_holders(&mut text, &sample.client_state);
+        clients::write(&mut text, &sample.pushes);
         *last = text.0.into();
-        last.clone()
+        let groups = sample.groups.iter().map(|it| &it.group_id);
+        let of_queues = sample.given_up.iter().map(|it| &it.group_id);
+        Scrape {
+            with_names: last.clone(),
+            without_names: without_names.0.into(),
+            groups: groups.chain(of_queues).cloned().collect(),
+        }
     }
 
     fn window(&self, sample: &Sample) -> (Totals, Totals) {
@@ -133,6 +147,11 @@ impl Metrics {
         }
         (windows[0], now)
     }
+}
+
+fn write_are_names_hidden(text: &mut Text, are_hidden: bool) {
+    let help = "Whether the series of topics, groups and users are left out, because the request lacks ottla.metrics.token.";
+    (text.gauge("ottla_scrape_names_hidden", help)).set(u8::from(are_hidden));
 }
 
 /// An empty text in the memory of `old`, unless that is still being sent.

@@ -7,7 +7,10 @@ use anyhow::{Context as _, Result, ensure};
 use broker::config::{address, is_local_host};
 use broker::{BrokerConfig, ListenerConfig, ListenerSecurity, Roles};
 use channel::TlsAcceptor;
+use http::Hosts;
 use pki::{Acceptor, Properties};
+
+use crate::http_port::access::own_hosts;
 
 pub(crate) const KEY: &str = "ottla.schemas.listener";
 
@@ -16,6 +19,7 @@ pub struct SchemasConfig {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) tls: Option<Arc<dyn TlsAcceptor>>,
+    pub(super) hosts: Hosts,
 }
 
 impl SchemasConfig {
@@ -55,7 +59,16 @@ impl SchemasConfig {
             "the clients of this node log in with certificates, so the schema registry must ask for \
              one: write {KEY}=https://{at} and listener.name.schemas.ssl.client.auth=required"
         );
-        Ok(Some(SchemasConfig { host, port, tls }))
+        let hosts = match needs_login(config) {
+            true => Hosts::any(),
+            false => own_hosts(properties, config)?.with_names([&host]),
+        };
+        Ok(Some(SchemasConfig {
+            host,
+            port,
+            tls,
+            hosts,
+        }))
     }
 
     /// Counts the port up for a node that has `place` others before it with the same settings.

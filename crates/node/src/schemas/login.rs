@@ -9,18 +9,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use axum::http::header::AUTHORIZATION;
 use broker::SaslConfig;
 use broker_tokio::Monitor;
 use env::{Clock as _, Env as _, Spawner as _};
 use env_tokio::TokioEnv;
-use http::{Basic, Peer};
+use http::{Basic, Peer, bearer_token};
 use metadata::Image;
 use registry::service::{Rights, resource_of};
 use security::acl::Operation;
 use security::authorizer::{Action, Authorizer};
 use security::sasl::Mechanism;
-use security::sasl::scram::{Credential, Hash, Salt};
+use security::sasl::scram::{Credential, Hash};
 use security::{Principal, Secret};
 use tokio::sync::Semaphore;
 
@@ -62,7 +61,7 @@ impl Logins {
         peer: &Peer,
         headers: &HeaderMap,
     ) -> Result<Caller<'_>, &'static str> {
-        let (config, image) = (self.monitor.config(), self.monitor.image());
+        let config = self.monitor.config();
         let principal = if peer.principal != Principal::ANONYMOUS || !needs_login(config) {
             peer.principal.clone()
         } else if let Some(token) = bearer_token(headers) {
@@ -71,14 +70,14 @@ impl Logins {
             let login = Basic::of(headers).ok().flatten();
             let login = login
                 .ok_or("This registry needs a login: send a user of the cluster with HTTP Basic")?;
-            self.check_password(&image, &login).await?;
+            self.check_password(&login).await?;
             Principal::user(&login.user)
         };
         Ok(Caller {
             principal,
             address: peer.address.ip().to_canonical(),
             authorizer: config.security.authorizer.as_ref(),
-            image,
+            image: self.monitor.image(),
         })
     }
 
@@ -94,67 +93,53 @@ impl Logins {
         result.map(|grant| grant.principal)
     }
 
-    async fn check_password(&self, image: &Image, login: &Basic) -> Result<(), &'static str> {
+    async fn check_password(&self, login: &Basic) -> Result<(), &'static str> {
         let Basic { user, password } = login;
         let mut plain = self.listeners().filter_map(|it| it.passwords.get(user));
         if !password.expose().is_empty() && plain.any(|it| it == password) {
             return Ok(());
         }
-        let is_enabled = |hash: &Hash| {
-            (self.listeners()).any(|it| it.mechanisms.contains(&Mechanism::Scram(*hash)))
-        };
-        let stored = |hash| {
-            image
-                .security()
-                .credentials
-                .get(&(user.as_str().into(), hash))
-        };
-        let credentials: Vec<Arc<Credential>> = (Hash::ALL.into_iter().filter(is_enabled))
-            .filter_map(|hash| stored(hash).cloned())
-            .collect();
-        // A new password or the deletion of the user replaces the credential.
-        let is_verified = || {
-            let verified = self.verified();
-            verified.get(user).is_some_and(|(credential, known)| {
-                known == password && credentials.iter().any(|it| Arc::ptr_eq(it, credential))
-            })
-        };
-        if is_verified() {
+        if self.is_verified(login) {
             return Ok(());
         }
         let _turn = self.turns.acquire().await;
-        if is_verified() {
+        if self.is_verified(login) {
             return Ok(());
         }
-        let (candidates, given) = (credentials.clone(), password.clone());
-        let hashing = move || matching(candidates, &given);
+        let is_enabled = |hash: &Hash| {
+            (self.listeners()).any(|it| it.mechanisms.contains(&Mechanism::Scram(*hash)))
+        };
+        let hashes: Vec<Hash> = Hash::ALL.into_iter().filter(is_enabled).collect();
+        let (image, name, given) = (self.monitor.image(), user.clone(), password.clone());
+        let hashing = move || image.security().check_password(&name, &given, &hashes);
         if let Some(credential) = self.env.spawner().offload("schema-logins", hashing).await {
             (self.verified()).insert(user.clone(), (credential, password.clone()));
-            return Ok(());
+            if self.is_verified(login) {
+                return Ok(());
+            }
         }
         let delay_ms = self.listeners().map(|it| it.failure_delay_ms).max();
         tokio::time::sleep(Duration::from_millis(delay_ms.unwrap_or(0).unsigned_abs())).await;
         Err(WRONG_PASSWORD)
     }
 
+    /// A new password or the deletion of the user replaces the credential. The old password is then forgotten.
+    fn is_verified(&self, Basic { user, password }: &Basic) -> bool {
+        let (image, mut verified) = (self.monitor.image(), self.verified());
+        let Some((credential, known)) = verified.get(user) else {
+            return false;
+        };
+        let key = (user.as_str().into(), credential.hash);
+        if image.security().credentials.get(&key) == Some(credential) {
+            return known == password;
+        }
+        verified.remove(user);
+        false
+    }
+
     fn verified(&self) -> MutexGuard<'_, BTreeMap<String, (Arc<Credential>, Secret)>> {
         self.verified.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// An unknown user takes about the same time as a known one.
-fn matching(credentials: Vec<Arc<Credential>>, password: &Secret) -> Option<Arc<Credential>> {
-    if credentials.is_empty() {
-        let salt = Salt::derive(b"decoy", Hash::Sha512, "");
-        std::hint::black_box(Credential::from_password(Hash::Sha512, salt, password));
-    }
-    let mut credentials = credentials.into_iter();
-    credentials.find(|it| Credential::from_password(it.hash, it.salt.clone(), password) == **it)
-}
-
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 impl Rights for Caller<'_> {

@@ -27,7 +27,7 @@ use env::{Env as _, Listener as _, Network as _, Spawner as _};
 use env_tokio::net::TokioListener;
 use env_tokio::{DiskOptions, Seed, SocketBuffers, TokioEnv};
 use futures_util::future::BoxFuture;
-use http::{Limits, Options, Tls};
+use http::{Hosts, Limits, Options, Tls};
 use metadata::configs::SAFE_REPLICAS;
 use records::RecordViews;
 use registry::service::{BODY_BYTES_MAX, Service, ServiceOptions, Status};
@@ -52,6 +52,7 @@ pub(crate) struct Schemas {
     pub http: Arc<http::Counters>,
     env: TokioEnv,
     tls: Tls,
+    hosts: Hosts,
     /// It starts when the node serves clients.
     service: OnceLock<Service<TokioEnv>>,
 }
@@ -83,6 +84,7 @@ impl Schemas {
             http: Arc::default(),
             env,
             tls: config.tls.map_or(Tls::Off, Tls::Required),
+            hosts: config.hosts,
             service: OnceLock::new(),
         };
         Ok((Arc::new(schemas), listener))
@@ -106,6 +108,7 @@ impl Schemas {
                 ..Limits::default()
             },
             tls: self.tls.clone(),
+            hosts: self.hosts.clone(),
             counters: self.http.clone(),
         };
         let routes = routes::all(service, Logins::new(self.env.clone(), monitor));

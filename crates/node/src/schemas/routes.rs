@@ -1,5 +1,6 @@
 //! Translates between HTTP and the requests of the registry, which has the paths.
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -61,18 +62,9 @@ async fn answer(
         return refusal(403, 40301, "The registry takes no changes from web pages");
     }
     let address = peer.sender(&headers);
-    let caller = match port.logins.caller(&peer, &headers).await {
+    let mut caller = match port.logins.caller(&peer, &headers).await {
         Ok(caller) => caller,
-        Err(why) => {
-            if port.may_audit() {
-                tracing::info!(target: "audit", %address, why, "login to the schema registry failed");
-            }
-            let challenge = [(
-                WWW_AUTHENTICATE,
-                "Basic realm=\"schemas\", charset=\"UTF-8\"",
-            )];
-            return (challenge, refusal(401, 40101, why)).into_response();
-        }
+        Err(why) => return port.refuse_login(address, why),
     };
     let body = match read(body).await {
         Ok(Some(body)) => body,
@@ -85,6 +77,13 @@ async fn answer(
         }
         Err(error) => return refusal(400, 400, &format!("The body is incomplete: {error}")),
     };
+    // A sender can take a minute for its body. Its password and its rights count as they are now.
+    if !body.is_empty() {
+        caller = match port.logins.caller(&peer, &headers).await {
+            Ok(caller) => caller,
+            Err(why) => return port.refuse_login(address, why),
+        };
+    }
     let target = uri.path_and_query().map_or("/", |it| it.as_str());
     let request = Request {
         method,
@@ -125,6 +124,17 @@ async fn read(body: Body) -> Result<Option<Bytes>, axum::Error> {
 }
 
 impl Port {
+    fn refuse_login(&self, address: IpAddr, why: &str) -> Response {
+        if self.may_audit() {
+            tracing::info!(target: "audit", %address, why, "login to the schema registry failed");
+        }
+        let challenge = [(
+            WWW_AUTHENTICATE,
+            "Basic realm=\"schemas\", charset=\"UTF-8\"",
+        )];
+        (challenge, refusal(401, 40101, why)).into_response()
+    }
+
     fn may_audit(&self) -> bool {
         let mut audited = self.audited.lock().unwrap_or_else(PoisonError::into_inner);
         if audited.0.elapsed() >= Duration::from_secs(1) {

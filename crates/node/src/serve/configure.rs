@@ -14,7 +14,7 @@ use env_tokio::{Signal, Signals, SocketBuffers};
 use metadata::configs::resolve::family;
 use metadata::configs::{self, AGREED_KEYS, Scope, Status, Update};
 
-use crate::http_port::Port;
+use crate::http_port::{Access, Port};
 use crate::logging::{self, LEVEL_KEY};
 use crate::schemas::{self, SchemasConfig};
 use crate::serve::args::Serve;
@@ -29,6 +29,7 @@ pub(crate) static HAS_RELOAD_FAILED: AtomicBool = AtomicBool::new(false);
 pub struct Checked {
     pub config: BrokerConfig,
     pub http_port: Port,
+    pub http_access: Access,
     pub console: Option<ConsoleConfig>,
     pub schemas: Option<SchemasConfig>,
     pub sockets: SocketBuffers,
@@ -79,6 +80,7 @@ pub fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> Result<C
         let place = place.filter(|_| has_siblings).unwrap_or(0);
         Ok(Checked {
             http_port: Port::of(settings, &config, place)?,
+            http_access: Access::of(&pki::Properties::new(settings.effective()), &config)?,
             console: ConsoleConfig::of(
                 settings.effective(),
                 &config,

@@ -78,11 +78,13 @@ pub fn run(
     let Checked {
         mut config,
         http_port,
+        http_access,
         console,
         schemas,
         sockets,
         traces,
     } = configure::check(&settings, args.lenient, args.with_parent)?;
+    http_port.warn_of_exposure(&config);
     let mut reloader = Reloader::new(args, &given, &config);
     let mark = mark::Mark::of(&settings, &config);
     mark.as_ref().map(mark::Mark::check).transpose()?;
@@ -143,7 +145,7 @@ pub fn run(
             Some(config) => Some(Schemas::bind(config).await?).unzip(),
             None => (None, None),
         };
-        let http = Http::start(runtime.env(), &http_port, console, schemas.clone()).await?;
+        let http = Http::start(runtime.env(), &http_port, http_access, console, schemas.clone()).await?;
         let addresses = listeners.iter().map(|it| (it.host.clone(), it.port));
         ports::try_if_new(runtime.env(), &data, addresses).await?;
         std::fs::create_dir_all(&data)

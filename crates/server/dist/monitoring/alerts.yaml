@@ -242,6 +242,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} leaves series out, so other alerts may not fire."
           description: "See docs/operating/monitoring.md."
+      - alert: NamesAreHidden
+        expr: ottla_scrape_names_hidden == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} hides its topics and groups from Prometheus, so no alert about lag can fire."
+          description: "Set ottla.metrics.token on the node, and let Prometheus send it. See docs/operating/monitoring.md."
       - alert: SchemaRegistryNotLoaded
         expr: ottla_schemas_loaded == 0
         for: 10m

@@ -13,6 +13,10 @@ keys! {
         "What the node is: broker, controller or both." Implemented;
     hidden "ottla.http.listener" String null [Any] Medium ReadOnly
         "HOST:PORT for metrics, probes and the console, or `off`. If it is not set, the node takes the first free port from 127.0.0.1:9404 on." Implemented;
+    hidden "ottla.http.hosts" List "" [Any] Medium ReadOnly
+        "Further names under which the HTTP port and a schema registry without a login can be reached. IP addresses, localhost, the name of the machine and the hosts of the listeners always work." Implemented;
+    hidden "ottla.metrics.token" Password null [Any] Medium ReadOnly
+        "The bearer token with which Prometheus gets the metrics that name topics, groups and users, if clients need a login or rights to see those names." Implemented;
     hidden "ottla.links.dir" String null [NonEmpty] Medium ReadOnly
         "The directory with a client file NAME.properties for each link: the address of its source, and its TLS and SASL settings. The default is the directory `links` beside the configuration file." Implemented;
     hidden "ottla.schemas.listener" String null [Any] Medium ReadOnly

@@ -36,8 +36,9 @@ services:
     profiles: [connect]
     image: localhost/ottla:0.1.0
     entrypoint: [/usr/bin/ottla-connect]
+    # The API has no login, so it responds only to IP addresses, localhost and the names of --api-host.
     # Connectors can use the volume, and each variable that starts with CONNECT_.
-    command: [run, "--listen=0.0.0.0:8083", --allow-anonymous, --allow-path=/var/lib/ottla, "--allow-env=CONNECT_*"]
+    command: [run, "--listen=0.0.0.0:8083", --allow-anonymous, --api-host=connect, --allow-path=/var/lib/ottla, "--allow-env=CONNECT_*"]
     ports: ["127.0.0.1:8083:8083"]
     volumes: ["connect:/var/lib/ottla"]
     environment:
