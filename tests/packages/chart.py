@@ -5,12 +5,14 @@ import http.client
 import json
 import re
 import shlex
+import socket
+import ssl
 
 from connect import SECRETS as CONNECT_SECRETS
 from connect import deployment
 from process import STRICT, Node, read_back
 from run import conda_program
-from sandbox import LIMIT, Site
+from sandbox import LIMIT, Site, until
 from support.broker import ROOT, binary
 
 [SECRETS] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/install.md").read_text(), re.S)
@@ -37,6 +39,7 @@ def chart(site):
         site.env |= pods[1].env(pods[1].container) | {"OTTLA_BOOTSTRAP": pods[1].local("localhost:9092")}
         site.eventually("ottla cluster health --wait 60s")
         read_back(site, {})
+        scrape_as_the_monitor(site, objects, pods)
         assert pods[1].container["envFrom"] == [{"secretRef": {"name": "bucket"}}]
         site.eventually("ottla topic create archive -c remote.storage.enable=true")
         register_a_schema(site, nodes[1])
@@ -49,6 +52,27 @@ def chart(site):
             node.process.terminate()
         assert [node.process.wait(LIMIT) for node in nodes] == [0, 0, 0]
     site.run("ottla serve -X listener.security.protocol.map=CLIENTS:PLAINTEXT,NODES:SASL_SSL", STRICT, 2)
+
+
+def scrape_as_the_monitor(site, objects, pods):
+    """The PodMonitor's TLS and token get the names of topics. A stranger gets none."""
+    [endpoint] = objects["PodMonitor/ottla"]["spec"]["podMetricsEndpoints"]
+    assert endpoint["scheme"] == "https"
+    tls, references = endpoint["tlsConfig"], [endpoint["tlsConfig"]["ca"]["secret"], endpoint["authorization"]["credentials"]]
+    authority, token = (pods[0].secrets[it["name"]][it["key"]] for it in references)
+    context = ssl.create_default_context(cadata=authority)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+
+    def scrape(pod, headers):
+        with contextlib.closing(http.client.HTTPConnection(pod.local("127.0.0.1:9404"))) as connection:
+            wire = socket.create_connection((connection.host, connection.port), LIMIT)
+            connection.sock = context.wrap_socket(wire, server_hostname=tls["serverName"])
+            connection.request("GET", "/metrics", headers=headers)
+            return connection.getresponse().read().decode()
+
+    until("a node names the topic", lambda: any("greetings" in scrape(it, {"Authorization": f"Bearer {token}"}) for it in pods))
+    for text in (scrape(it, {}) for it in pods):
+        assert "ottla_scrape_names_hidden 1" in text and "greetings" not in text
 
 
 def register_a_schema(site: Site, node: Node) -> None:
@@ -108,8 +132,9 @@ def render(site):
         "podMonitor: {enabled: true, labels: {release: prometheus}}\nmetricsFrom: [{namespaceSelector: {}}]",
         f"objects: {{url: 'file://{site.folder}/bucket', variablesSecret: bucket}}",
         "storage: {journalSize: 2Gi}",
-        "connect: {replicas: 1, allowHosts: ['*.shop.test']}",
+        "connect: {replicas: 1, allowHosts: ['*.shop.test'], egress: [{ports: [{port: 5432}]}]}",
     )
+    site.run("helm template ottla out/*.tgz -f values.yaml --set-json 'connect.allowHosts=[]'", "set connect.allowHosts", 1)
     site.run("mkdir -p json/templates")
     site.run("helm template ottla out/*.tgz -n events -f values.yaml --kube-version 1.28.0 > json/rendered")
     # Python has no YAML parser, so a second chart converts the output.

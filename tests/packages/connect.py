@@ -1,15 +1,19 @@
 """Runs a worker of Connect as its systemd unit, its Compose service and its pod say. Its API gets the port 9099."""
 
+import contextlib
+import http.client
 import json
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from process import Node
-from sandbox import Site
+from sandbox import LIMIT, Site
 from support.broker import ROOT, binary
 
-[SECRETS] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/operating/connect.md").read_text(), re.DOTALL)
+PAGE = (ROOT / "docs/operating/connect.md").read_text()
+[SECRETS] = re.findall(r"```bash\n(.*?)```", PAGE, re.DOTALL)
+IN_A_POD = re.findall(r"^kubectl -n events exec (?:-i )?ottla-0 -- (.*)", PAGE, re.MULTILINE)
 PROGRAM = "/usr/bin/ottla-connect"
 GENERATOR = {"connector.class": "Generator", "topic": "${env:CONNECT_TOPIC}", "count": "1", "key.converter": "StringConverter"}
 
@@ -21,7 +25,32 @@ def service(site: Site) -> None:
     site.run(f"grep useradd root/DEBIAN/postinst | grep ' {unit['User']}$'")
     options = site.run(f'. root{unit["EnvironmentFile"]}; echo "$OPTIONS"').replace(":8083", ":9099")
     command = re.sub(r"(^| )/", r"\1root/", unit["ExecStart"]).replace("$OPTIONS", site.ports(options))
-    copy_a_record(site, command.split(), {}, {"OTTLA_BOOTSTRAP": site.ports("localhost:9092")})
+    user, password = install(site).split("=")
+    login = {"OTTLA_BOOTSTRAP": "localhost:9092", "OTTLA_CONNECT_URL": f"http://{user}:{password}@127.0.0.1:9099"}
+    # An operator can have a --password-file in OPTIONS, too.
+    again = ["--password-file", "root/etc/ottla/connect.users"]
+    with running(site, [*command.split(), *again], {}):
+        assert status(site, "/connectors", "localhost") == 401
+    with running(site, command.split(), {}) as worker:
+        assert status(site, "/connectors", "localhost") == 401
+        copy_a_record(site, worker, {name: site.ports(value) for name, value in login.items()})
+
+
+def install(site: Site) -> str:
+    """Runs postinst twice, with commands that change nothing outside the site. Returns the line with the password."""
+    site.run("mkdir harmless; for it in getent groupadd useradd install chgrp systemctl; do ln -s /bin/true harmless/$it; done")
+    configure = "DPKG_ROOT=root PATH=$PWD/harmless:$PATH sh root/DEBIAN/postinst configure"
+    site.run(f"{configure}; stat -c %a root/etc/ottla/connect.users", "640")
+    line = site.read("root/etc/ottla/connect.users").strip()
+    site.run(f"{configure} 0.1.0; cat root/etc/ottla/connect.users", line)
+    assert re.fullmatch("admin=[0-9a-f]{32}", line)
+    return line
+
+
+def status(site: Site, path: str, host: str) -> int:
+    with contextlib.closing(http.client.HTTPConnection(site.ports("127.0.0.1:9099"), timeout=LIMIT)) as connection:
+        connection.request("GET", path, headers={"Host": host})
+        return connection.getresponse().status
 
 
 def compose_service(site: Site, spec: dict, local: Callable[[str], str]) -> None:
@@ -29,7 +58,11 @@ def compose_service(site: Site, spec: dict, local: Callable[[str], str]) -> None
     assert spec["entrypoint"] == [PROGRAM] and port["host_ip"] == "127.0.0.1"
     arguments = [site.ports(it.replace(f"0.0.0.0:{port['target']}", "127.0.0.1:9099")) for it in spec["command"]]
     variables = {name: local(value) for name, value in spec["environment"].items()}
-    copy_a_record(site, [binary().with_name("ottla-connect"), *arguments], variables, {})
+    with running(site, [binary().with_name("ottla-connect"), *arguments], variables) as worker:
+        hosts = {"connect:8083": 200, "localhost:8083": 200, "192.0.2.1": 200, "example.org": 403}
+        assert {it: status(site, "/connectors", it) for it in hosts} == hosts
+        assert status(site, "/health", "example.org") == 200
+        copy_a_record(site, worker, {})
 
 
 def deployment(site: Site, objects: dict, local: Callable[[str], str]) -> None:
@@ -39,22 +72,37 @@ def deployment(site: Site, objects: dict, local: Callable[[str], str]) -> None:
     assert container["command"] == [PROGRAM]
     assert objects["Service/ottla-connect"]["spec"]["selector"] == pod["metadata"]["labels"] != objects["Service/ottla"]["spec"]["selector"]
     assert objects["PodMonitor/ottla-connect"]["spec"]["selector"]["matchLabels"] == pod["metadata"]["labels"]
-    site.run("mkdir -p worker/config; cp -r connect worker/secret; sed -i s,/etc/ottla,worker, worker/secret/client.properties")
+    site.run("mkdir -p worker/config; cp -r connect worker/secret; sed -i s,/etc/ottla,worker, worker/secret/connect.properties")
+    policy = objects["NetworkPolicy/ottla-connect"]["spec"]
+    assert policy["podSelector"]["matchLabels"] == pod["metadata"]["labels"]
+    nodes = {"podSelector": {"matchLabels": objects["Service/ottla"]["spec"]["selector"]}}
+    assert policy["ingress"] == [{"ports": [{"port": 8083}], "from": [nodes, {"namespaceSelector": {}}]}]
+    assert policy["policyTypes"] == ["Ingress", "Egress"] and policy["egress"][-1] == {"ports": [{"port": 5432}]}
+    for command in [*IN_A_POD, "ottla acl create connect write,create topic:numbers"]:
+        site.run(command)
+    site.eventually("ottla consume greetings -n 1 --command-config worker/secret/connect.properties", "AUTHORIZATION_FAILED", 5)
     for name, text in objects["ConfigMap/ottla-connect"]["data"].items():
         site.write(f"worker/config/{name}", text.replace("/etc/ottla", "worker"))
     addresses = {"/etc/ottla": "worker", "ottla.events.svc:9092": local("localhost:9092"), "0.0.0.0:8083": site.ports("127.0.0.1:9099")}
     arguments = shlex.join(container["args"])
     for inside, outside in addresses.items():
         arguments = arguments.replace(inside, outside)
-    copy_a_record(site, [binary().with_name("ottla-connect"), *shlex.split(arguments)], {}, {})
+    with running(site, [binary().with_name("ottla-connect"), *shlex.split(arguments)], {}) as worker:
+        copy_a_record(site, worker, {})
 
 
-def copy_a_record(site: Site, command: list, variables: dict[str, str], of_commands: dict[str, str]) -> None:
+@contextlib.contextmanager
+def running(site: Site, command: list, variables: dict[str, str]) -> Iterator[Node]:
     site.write("numbers.json", json.dumps(GENERATOR))
+    (site.folder / "node-connect.log").unlink(missing_ok=True)
     with Node(site, "connect", [*command, "numbers.json"], variables | {"CONNECT_TOPIC": "numbers"}) as worker:
         worker.until("the worker is ready", lambda: "is ready" in worker.log.read_text())
-        asking = {"OTTLA_CONNECT_URL": site.ports("127.0.0.1:9099")} | site.env | of_commands
-        worker.until("the task runs", lambda: "no task of 1 connector has trouble" in site.attempt("ottla doctor cluster", asking)[1])
-        worker.until("the topic exists", lambda: "numbers" in site.attempt("ottla topic list", asking)[1])
-        site.run("ottla consume numbers --from-beginning -n 1 -f %k --timeout 60s", "0-0", env=asking)
+        yield worker
         worker.stop()
+
+
+def copy_a_record(site: Site, worker: Node, of_commands: dict[str, str]) -> None:
+    asking = {"OTTLA_CONNECT_URL": site.ports("127.0.0.1:9099")} | site.env | of_commands
+    worker.until("the task runs", lambda: "no task of 1 connector has trouble" in site.attempt("ottla doctor cluster", asking)[1])
+    worker.until("the topic exists", lambda: "numbers" in site.attempt("ottla topic list", asking)[1])
+    site.run("ottla consume numbers --from-beginning -n 1 -f %k --timeout 60s", "0-0", env=asking)

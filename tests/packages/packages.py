@@ -4,6 +4,7 @@
 import hashlib
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -87,6 +88,8 @@ def image(site):
         assert "(NEEDED)" not in site.run(f"readelf --dynamic root{program}"), "the image lacks its libraries"
         files = {file.name for file in root.rglob("*") if file.is_file() and not file.is_symlink()}
         assert files == {"ottla", "ottla-connect", "copyright", "NOTICE", "NOTICE.crates", "NOTICE.glibc", "LGPL-2.1"}, files
+    bare = shlex.join([*map(str, loader), f"{root}{program}", *args])
+    site.run(bare, "no setting asks for that", 2, env={"OTTLA_IMAGE_ROOT": str(root)})
     env = {"KAFKA_LISTENERS": site.ports("PLAINTEXT://localhost:9092")}
     serve(site, [*loader, f"{root}{program}", *args], env, f"root{config['WorkingDir']}")
     [volume] = config["Volumes"]

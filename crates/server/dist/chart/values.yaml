@@ -5,7 +5,8 @@ imagePullSecrets: []
 # Required: from `ottla format --random-id`. It can never change.
 clusterId: ""
 
-# The Secret with ca.pem, node.pem, node.password, admin.password and admin.properties. Default: the name of the release.
+# The Secret with ca.pem, node.pem, node.password, admin.password, admin.properties and metrics.token.
+# Default: the name of the release.
 # The client file NAME.properties of a link belongs there, too.
 # docs/install.md shows how to make it.
 secret: ""
@@ -29,12 +30,16 @@ objects:
 # Workers of Connect on port 8083, with TLS and a password. docs/operating/connect.md shows how to make their Secret.
 connect:
   replicas: 0
-  # The Secret with ca.pem, worker.pem, client.properties, user, password and users. Default: RELEASE-connect.
+  # The Secret with ca.pem, worker.pem, connect.properties, user, password and users. Default: RELEASE-connect.
   secret: ""
   # A Secret with variables. Connectors can use those that start with CONNECT_.
   variablesSecret: ""
-  # The hosts that connectors may reach. Default: all.
+  # Required: the hosts that connectors may reach, such as [db.shop.svc, "*.amazonaws.com"], or [none].
   allowHosts: []
+  # Who may reach the REST API, beside the nodes and metricsFrom: a list of NetworkPolicy peers.
+  apiFrom: []
+  # NetworkPolicy egress rules for those hosts. With any rule, the workers reach only these, the nodes and DNS.
+  egress: []
   resources:
     requests: {cpu: 200m, memory: 512Mi}
     limits: {memory: 512Mi}
@@ -58,7 +63,7 @@ minReadySeconds: 60
 # Each node needs a different value of this label. "" lets nodes share a machine.
 topologyKey: kubernetes.io/hostname
 
-# Who may read /metrics, which has no login: a list of NetworkPolicy peers.
+# Who may reach /metrics: a list of NetworkPolicy peers. The series of topics and groups also need metrics.token.
 metricsFrom: []
 
 # A PodMonitor for the Prometheus Operator. Give it the labels by which your Prometheus selects PodMonitors.

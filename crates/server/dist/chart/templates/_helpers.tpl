@@ -41,6 +41,10 @@ env:
   # A pod with an older image reads the same ConfigMap, and does not start with a key that it does not know.
   - name: OTTLA_OTTLA_SHUTDOWN_WAIT_MS
     value: {{ include "ottla.shutdownWait" . | mul 1000 | quote }}
+  {{- if .Values.metricsFrom }}
+  - name: OTTLA_OTTLA_METRICS_TOKEN
+    valueFrom: {secretKeyRef: {name: {{ include "ottla.secret" . }}, key: metrics.token}}
+  {{- end }}
   - name: OTTLA_CONFIG
     value: /etc/ottla/config/server.properties
   - name: OTTLA_COMMAND_CONFIG

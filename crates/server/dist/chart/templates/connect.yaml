@@ -1,5 +1,6 @@
 {{- /* `helm upgrade --reuse-values` can lack connect, or its defaults. */}}
 {{- if (.Values.connect).replicas }}
+{{- if not .Values.connect.allowHosts }}{{ fail "set connect.allowHosts to the hosts that connectors may reach, or to {none}" }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -38,13 +39,16 @@ spec:
           args:
             - run
             - --bootstrap={{ .Release.Name }}.{{ .Release.Namespace }}.svc:9092
-            - --command-config=/etc/ottla/secret/client.properties
+            - --command-config=/etc/ottla/secret/connect.properties
             - --listen=0.0.0.0:8083
             - --tls-config=/etc/ottla/config/tls.properties
             - --password-file=/etc/ottla/secret/users
             - --allow-env=CONNECT_*
             {{- range .Values.connect.allowHosts }}
             - {{ printf "--allow-host=%s" . | quote }}
+            {{- end }}
+            {{- if .Values.schemas }}
+            - --allow-host={{ .Release.Name }}.{{ .Release.Namespace }}.svc
             {{- end }}
           {{- with .Values.connect.variablesSecret }}
           envFrom: [{secretRef: {name: {{ quote . }}}}]
@@ -80,6 +84,36 @@ spec:
   selector: {{ include "ottla.connectLabels" . }}
   ports:
     - {name: api, port: 8083}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}-connect
+  labels: {{ include "ottla.connectLabels" . }}
+spec:
+  podSelector:
+    matchLabels: {{ include "ottla.connectLabels" . }}
+  policyTypes: [Ingress{{ if .Values.connect.egress }}, Egress{{ end }}]
+  ingress:
+    - ports: [{port: 8083}]
+      from:
+        # For the console and `ottla doctor cluster`.
+        - podSelector:
+            matchLabels: {{ include "ottla.labels" . }}
+        {{- range concat (.Values.connect.apiFrom | default list) (.Values.metricsFrom | default list) }}
+        - {{ toJson . }}
+        {{- end }}
+  {{- with .Values.connect.egress }}
+  egress:
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    - ports: [{port: 9092}, {port: 8081}]
+      to:
+        - podSelector:
+            matchLabels: {{ include "ottla.labels" $ }}
+    {{- range . }}
+    - {{ toJson . }}
+    {{- end }}
+  {{- end }}
 {{- if (.Values.podMonitor).enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1

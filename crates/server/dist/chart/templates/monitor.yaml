@@ -11,6 +11,12 @@ spec:
     matchLabels: {{ include "ottla.labels" . }}
   podMetricsEndpoints:
     - port: http
+      scheme: https
+      tlsConfig:
+        serverName: {{ .Release.Name }}.{{ .Release.Namespace }}.svc
+        ca: {secret: {name: {{ include "ottla.secret" . }}, key: ca.pem}}
+      authorization:
+        credentials: {name: {{ include "ottla.secret" . }}, key: metrics.token}
       # Strimzi's boards select by these labels, and by `namespace` and `container`, which the Prometheus Operator adds.
       relabelings:
         - {targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
