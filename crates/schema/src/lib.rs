@@ -13,6 +13,7 @@ mod schema;
 mod compatibility;
 mod guid;
 mod identity;
+mod meaning;
 mod names;
 pub mod wire;
 

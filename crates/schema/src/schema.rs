@@ -115,6 +115,12 @@ impl Schema {
         }
     }
 
+    /// Says why clients could disagree on the indexes of this Protobuf schema's messages. It
+    /// concerns the order in the text or descriptor that was parsed.
+    pub fn ambiguous_layout(&self) -> Option<&str> {
+        self.protobuf().ok()?.ambiguous_layout.as_deref()
+    }
+
     fn with_text(&self, text: &str) -> Result<Self, SchemaError> {
         if text == self.text() {
             return Ok(self.clone());

@@ -92,6 +92,8 @@ pub(super) struct Candidate {
     pub schema: Schema,
     /// How far a version may differ that a registration takes for this schema.
     pub likeness: Likeness,
+    /// See [`Schema::ambiguous_layout`]. The normal form can have another order.
+    ambiguous_layout: Option<String>,
 }
 
 /// Parses schemas with their references.
@@ -130,6 +132,7 @@ impl<E: Env> Parser<E> {
     ) -> Result<Candidate, Problem> {
         let mut definition = basis.with_versions(&new.definition);
         let mut schema = self.parse_new(&definition, basis, is_lenient)?;
+        let ambiguous_layout = schema.ambiguous_layout().map(str::to_owned);
         let mut likeness = Likeness::Printed;
         if new.skips_map_entries() {
             schema = schema.without_map_entries()?;
@@ -146,6 +149,7 @@ impl<E: Env> Parser<E> {
             definition,
             schema,
             likeness,
+            ambiguous_layout,
         })
     }
 
@@ -211,7 +215,7 @@ impl<E: Env> Parser<E> {
         Some(**stored.identity.get_or_init(|| Box::new(identity)))
     }
 
-    /// Says why the candidate cannot follow the live versions.
+    /// Says why the subject's level refuses the candidate.
     pub fn conflicts(&self, candidate: &Candidate, basis: &Basis) -> Result<Vec<String>, Problem> {
         let (config, new) = (&basis.config, &candidate.definition);
         let mut conflicts = Vec::new();
@@ -223,6 +227,9 @@ impl<E: Env> Parser<E> {
             config.level.unwrap_or_default(),
             config.policy.unwrap_or_default(),
         );
+        if level != Level::None {
+            conflicts.extend(candidate.ambiguous_layout.clone());
+        }
         let count = match level {
             Level::None => 0,
             _ if level.is_transitive() => usize::MAX,

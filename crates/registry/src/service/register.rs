@@ -74,8 +74,8 @@ fn search<E: Env>(
         None => "Schema not found".to_owned(),
         Some((number, _)) => format!(
             "Schema not found. Version {number} has the same messages, but this client would give \
-             them other indexes, because it counts the entries of maps. Register this form too, or \
-             declare nested messages before map fields"
+             them other indexes, because it counts the entries of maps. Declare nested messages \
+             before map fields"
         ),
     }))
 }
@@ -214,9 +214,12 @@ impl Registration<'_> {
         }
         if !analysis.conflicts.is_empty() {
             let level = state.config(Some(subject)).level.unwrap_or_default();
+            let what = match next {
+                1 => "The schema is refused by",
+                _ => "The schema is incompatible with an earlier schema of",
+            };
             return Err(Code::Incompatible.because(format!(
-                "The schema is incompatible with an earlier schema of the subject '{subject}', \
-                 whose level is {level}: {}",
+                "{what} the subject '{subject}', whose level is {level}: {}",
                 analysis.conflicts.join("; ")
             )));
         }

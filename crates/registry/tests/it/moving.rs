@@ -140,16 +140,31 @@ fn the_topic_of_format_3_keeps_its_guids_and_indexes() {
 }
 
 #[test]
-fn a_client_that_counts_map_entries_gets_an_id_of_its_own() {
+fn a_map_before_a_nested_message_needs_the_level_none_and_gets_an_id_for_each_count() {
     story(|site| async move {
         let entry = "repeated TagsEntry tags = 1; message TagsEntry { option map_entry = true; string key = 1; string value = 2; }";
         let generated = protobuf(&MAP_FIRST.replace("map<string, string> tags = 1;", entry));
-        site.register("a", &protobuf(MAP_FIRST)).await;
+        for sent in [&protobuf(MAP_FIRST), &generated] {
+            for line in ["", "?normalize=true"].map(|it| format!("POST /subjects/a/versions{it}")) {
+                let message = site.refuses(&line, sent, 409).await;
+                assert!(message.contains("nested message Paid"), "{message}");
+            }
+        }
+        let tags = "  map<string, string> tags = 1;\n";
+        let reordered = MAP_FIRST
+            .replace(tags, "")
+            .replace("\n}", &format!("\n{tags}}}"));
+        site.register("a", &protobuf(&reordered)).await;
+        // Java prints the fields of a text first, and must still find it.
+        assert_eq!(site.register("a", &protobuf(MAP_FIRST)).await, (1, 1));
+        (site.ok("PUT /config/a", &json!({ "compatibility": "NONE" }))).await;
         let message = site.refuses("POST /subjects/a", &generated, 40403).await;
         assert!(
             message.contains("Version 1 has the same messages"),
             "{message}"
         );
+        assert_eq!(site.register("a", &generated).await, (2, 2));
+        site.ok("DELETE /config/a", NONE).await;
         assert_eq!(site.register("a", &generated).await, (2, 2));
         // Java leaves the entries out of its count when it asks for the normal form.
         let served = protobuf(

@@ -2,11 +2,11 @@
 //!
 //! Types are recursive, so the comparison has three passes and no recursion. It lists each pair of
 //! types that resolution can meet, spreads failures from inner pairs to outer ones, and then
-//! follows the failures down from the root. Like Avro's Java library, it ignores logical types.
+//! follows the failures down from the root. If there are none, [`values`] looks at logical types.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Avro, Enum, Field, Id, Kind, Record, Type};
+use super::{Avro, Enum, Field, Id, Kind, Record, Type, values};
 use crate::compatibility::{FINDINGS_MAX, Finding};
 use crate::error::quote;
 use crate::limits::{Spent, Steps};
@@ -34,7 +34,10 @@ pub(crate) fn compare(
         next += 1;
     }
     graph.spread_failures();
-    Ok(graph.report())
+    match graph.pairs[0].fails {
+        true => Ok(graph.report()),
+        false => values::compare(reader, writer, steps),
+    }
 }
 
 struct Graph<'a> {

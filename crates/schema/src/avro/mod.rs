@@ -9,6 +9,7 @@ mod parse;
 mod print;
 
 mod compatibility;
+mod values;
 
 mod decode;
 mod deserialize;
@@ -142,6 +143,22 @@ impl Avro {
             Kind::Record(record) => record.fields.iter().map(|it| it.name.clone()).collect(),
             _ => Vec::new(),
         }
+    }
+
+    /// The branch of this reader's union that takes a writer's type. It prefers the same full name,
+    /// then a type that answers to it, then a promotion. `spend` gets the steps of the search.
+    fn branch_for<E>(
+        &self,
+        union: &Union,
+        writer: &Type,
+        spend: impl FnOnce(usize) -> Result<(), E>,
+    ) -> Result<Option<usize>, E> {
+        let types = || union.branches.iter().map(|id| &self.types[*id]);
+        let same = types().position(|it| it.has_kind_of(writer) && it.label() == writer.label());
+        spend(same.unwrap_or_else(|| types().map(Type::name_steps).sum()))?;
+        Ok(same
+            .or_else(|| types().position(|it| it.has_kind_of(writer) && it.answers_to(writer)))
+            .or_else(|| types().position(|it| it.promotes(writer))))
     }
 
     pub(crate) fn takes_arrays(&self) -> bool {

@@ -99,14 +99,9 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Prefers the branch with the same full name, then one that answers to it, then a promotion.
     fn branch(&mut self, union: &Union, writer: &Type) -> Result<usize> {
-        let types = || union.branches.iter().map(|id| &self.reader.types[*id]);
-        let same = types().position(|it| it.has_kind_of(writer) && it.label() == writer.label());
-        let steps = same.unwrap_or_else(|| types().map(Type::name_steps).sum());
-        self.input.steps.spend(steps)?;
-        same.or_else(|| types().position(|it| it.has_kind_of(writer) && it.answers_to(writer)))
-            .or_else(|| types().position(|it| it.promotes(writer)))
+        let spend = |steps| self.input.steps.spend(steps);
+        (self.reader.branch_for(union, writer, spend)?)
             .ok_or_else(|| DataError::new(format!("the reader's union lacks {}", writer.label())))
     }
 

@@ -95,6 +95,8 @@ pub(super) struct Context<'a> {
     patterns: BTreeMap<&'a str, Option<Validator>>,
     pattern_count: usize,
     pub(super) identical: BTreeMap<(Id, Id), bool>,
+    /// Whether identical nodes also have the same `format` and the like.
+    pub(super) compares_annotations: bool,
 }
 
 impl<'a> Context<'a> {
@@ -107,6 +109,7 @@ impl<'a> Context<'a> {
             patterns: BTreeMap::new(),
             pattern_count: reader.graph.patterns + writer.graph.patterns,
             identical: BTreeMap::new(),
+            compares_annotations: false,
         }
     }
 
@@ -120,6 +123,7 @@ impl<'a> Context<'a> {
             patterns: BTreeMap::new(),
             pattern_count: self.pattern_count,
             identical: BTreeMap::new(),
+            compares_annotations: self.compares_annotations,
         }
     }
 

@@ -1,17 +1,18 @@
 //! Decides whether a reader accepts every document of a writer. What has no proof is refused.
 //!
 //! Three usual changes pass without a proof, as in other registries: a required property with a
-//! default, alternatives of a `oneOf` that overlap, and another `format`.
+//! default, alternatives of a `oneOf` that overlap, and a `format` for a string that had none.
+//! After the proof, [`values`] compares what the values mean.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use serde_json::Value;
 
-use super::Json;
 use super::accept::{Context, Written};
 use super::node::Id;
 use super::prove::{Cause, Gap, Gaps, Part, Prover};
+use super::{Json, values};
 use crate::Policy;
 use crate::compatibility::{FINDINGS_MAX, Finding};
 use crate::error::quote;
@@ -33,6 +34,9 @@ pub(crate) fn compare(
     let mut prover = Prover::new(Context::new(reader, writer, steps), policy);
     let written = prover.context.written([0])?;
     let gaps = prover.prove(&written, 0)?;
+    if gaps.is_empty() {
+        return Ok(Vec::from_iter(values::compare(reader, writer, steps)?));
+    }
     let mut report = Report {
         reader,
         writer,

@@ -26,6 +26,9 @@ const ANNOTATIONS: [&str; 5] = [
     "description",
     "format",
 ];
+/// The comparison needs two of those, so they stay under names that the library ignores.
+pub(super) const FORMAT: &str = "x-ottla-format";
+pub(super) const ENCODING: &str = "x-ottla-encoding";
 
 /// Returns the schema's draft, and adds the depth of each `$ref` to `reference_depths`.
 pub(super) fn respell(
@@ -85,6 +88,11 @@ fn subschema(
 }
 
 fn keywords(members: &mut Map<String, Value>, draft: Draft) {
+    for (keyword, unknown) in [("format", FORMAT), ("contentEncoding", ENCODING)] {
+        if let Some(text) = members.get(keyword).filter(|it| it.is_string()).cloned() {
+            members.insert(unknown.to_owned(), text);
+        }
+    }
     members.retain(|key, value| !ANNOTATIONS.contains(&key.as_str()) || value.is_object());
     for (inclusive, exclusive) in [
         ("minimum", "exclusiveMinimum"),

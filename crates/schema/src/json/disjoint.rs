@@ -36,7 +36,8 @@ impl<'a> Context<'a> {
                     .map(|it| it.0)
                     .eq(b.subschemas().map(|it| it.0))
             };
-            if !known.unwrap_or_else(|| a.plain == b.plain && has_same_roles()) {
+            let means_same = !self.compares_annotations || a.annotations == b.annotations;
+            if !known.unwrap_or_else(|| means_same && a.plain == b.plain && has_same_roles()) {
                 let mut at = Some(next);
                 while let Some((pair, outer)) = at.map(|at| pairs[at]) {
                     self.identical.insert(pair, false);

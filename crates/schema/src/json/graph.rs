@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::documents::{Document, Missing, unknown_reference};
 use super::node::{ANY, Id, Node};
+use super::values::Annotations;
 use crate::limits::{Spent, Steps};
 use crate::{DEPTH_MAX, SchemaError};
 
@@ -89,6 +90,7 @@ impl Graph {
                 return Err(SchemaError::invalid("multipleOf must be greater than 0"));
             }
             node.has_default = value.get("default").is_some();
+            node.annotations = Annotations::of(value);
             node.finish();
             nodes.push(node);
         }

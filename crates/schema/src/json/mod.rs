@@ -18,6 +18,7 @@ mod number;
 mod objects;
 mod prove;
 mod rules;
+mod values;
 
 use std::collections::BTreeSet;
 

@@ -6,6 +6,7 @@ use jsonschema::Draft;
 use serde_json::{Map, Value};
 
 use super::number::{Bound, Exact, key};
+use super::values::Annotations;
 use crate::SchemaError;
 
 /// An index into the nodes of a graph.
@@ -45,6 +46,7 @@ pub(super) fn type_of(value: &Value) -> Types {
 pub(super) struct Node {
     pub(super) plain: Plain,
     pub(super) has_default: bool,
+    pub(super) annotations: Option<Box<Annotations>>,
     /// `allOf` and `$ref`.
     pub(super) all_of: Vec<Id>,
     pub(super) any_of: Vec<Id>,

@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
-use super::{Protobuf, repairs};
+use super::{Protobuf, repairs, values};
 use crate::compatibility::{FINDINGS_MAX, Finding};
 use crate::limits::{Spent, Steps};
 
 const FIELD_STEPS: usize = 20;
+/// A message of these packages has a meaning that its namesake elsewhere need not have.
+const WELL_KNOWN: [&str; 3] = ["google.protobuf", "google.type", "confluent.type"];
 
 pub(crate) fn compare(
     reader: &Protobuf,
@@ -44,9 +46,19 @@ pub(crate) fn compare(
         && comparison.findings.len() < FINDINGS_MAX
     {
         steps.spend(FIELD_STEPS * (1 + written.fields().len()))?;
+        steps.spend(read.fields().map(|it| symbol_count(&it)).sum())?;
         comparison.message(&read, &written);
     }
     Ok(comparison.findings)
+}
+
+/// The values of the enum in a field, or in its map.
+fn symbol_count(field: &FieldDescriptor) -> usize {
+    match field.kind() {
+        Kind::Enum(list) => list.values().len(),
+        Kind::Message(entry) if field.is_map() => symbol_count(&entry.map_entry_value_field()),
+        _ => 0,
+    }
 }
 
 /// A map's entry, a group and the copy of a group come and go with their field.
@@ -186,8 +198,10 @@ impl Comparison {
             _ => self.kinds(&read, &written).or_else(|| {
                 // As in other registries, only a number without a label may become repeated.
                 let has_label = writer.is_list() || writer.supports_presence();
-                (is_packable && has_label && reader.is_list() != writer.is_list())
-                    .then_some("FIELD_LABEL_CHANGED")
+                // A reader of a single value keeps the last of a list.
+                ((is_packable && has_label || writer.is_list())
+                    && reader.is_list() != writer.is_list())
+                .then_some("FIELD_LABEL_CHANGED")
             }),
         };
         if let Some(rule) = rule {
@@ -200,6 +214,8 @@ impl Comparison {
                 ),
                 "keep the type, or reserve this number and add a field with a new one",
             );
+        } else if let Some(found) = values::change(reader, writer) {
+            self.add(&path(reader), found.rule, found.reason, &found.remedy);
         }
     }
 
@@ -210,14 +226,19 @@ impl Comparison {
                 // An imported message may move to another package.
                 let [new, old] =
                     [read, written].map(|it| &it.full_name()[it.package_name().len()..]);
-                if new.trim_start_matches('.') != old.trim_start_matches('.') {
+                let is_well_known =
+                    [read, written].map(|it| WELL_KNOWN.contains(&it.package_name()));
+                if new.trim_start_matches('.') != old.trim_start_matches('.')
+                    || is_well_known[0] != is_well_known[1]
+                {
                     return Some("FIELD_NAMED_TYPE_CHANGED");
                 }
                 self.enqueue(read.clone(), written.clone());
                 None
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => Some("FIELD_KIND_CHANGED"),
-            _ => (encoding(reader) != encoding(writer)).then_some("FIELD_SCALAR_KIND_CHANGED"),
+            _ if encoding(reader) != encoding(writer) => Some("FIELD_SCALAR_KIND_CHANGED"),
+            _ => (!values::holds(reader, writer)).then_some("FIELD_RANGE_CHANGED"),
         }
     }
 }

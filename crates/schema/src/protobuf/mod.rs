@@ -16,6 +16,7 @@ mod print;
 mod upgrade;
 
 mod compatibility;
+mod values;
 
 mod decode;
 mod encode;
@@ -43,6 +44,8 @@ pub(crate) struct Protobuf {
     /// The encoded `FileDescriptorProto`, with its custom options.
     encoded: Vec<u8>,
     repairs: Repairs,
+    /// The stored text has its own order, so this describes the form that was sent.
+    pub(crate) ambiguous_layout: Option<String>,
 }
 
 impl Protobuf {
@@ -53,6 +56,7 @@ impl Protobuf {
             mut repairs,
             counted,
         } = compile::any(text, imports)?;
+        let ambiguous_layout = positions::ambiguity(&file);
         let mut descriptor = compile::reflect(&file)?;
         let written = repairs.for_printing(descriptor.clone());
         let printed = print::text(&file, &written, &counted, Style::Stored)?;
@@ -66,6 +70,7 @@ impl Protobuf {
                 file,
                 encoded,
                 repairs,
+                ambiguous_layout,
             },
             printed,
         ))

@@ -10,8 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost_reflect::{FieldDescriptor, FileDescriptor, MessageDescriptor};
+
 use super::item::Item;
 use super::print::camel_case;
+use crate::error::quote;
 
 /// What the sender of a schema has counted.
 pub(super) enum Counted {
@@ -85,6 +88,33 @@ impl<'a> Scope<'a> {
     pub(super) fn has_groups(&self) -> bool {
         !self.groups.is_empty()
     }
+}
+
+/// Describes the first message that the two counts give different positions. A client that sends one
+/// count and writes records with the other would name the wrong message.
+pub(super) fn ambiguity(file: &FileDescriptor) -> Option<String> {
+    let mut todo = Vec::from_iter(file.messages());
+    while let Some(outer) = todo.pop() {
+        let groups = outer.fields().filter(FieldDescriptor::is_group);
+        let groups = groups.filter_map(|it| Some(it.kind().as_message()?.name().to_owned()));
+        let groups = BTreeSet::from_iter(groups);
+        let is_implied = |it: &MessageDescriptor| it.is_map_entry() || groups.contains(it.name());
+        let mut rest = outer.child_messages().skip_while(|it| !is_implied(it));
+        if let Some(first) = rest.next()
+            && let Some(later) = rest.find(|it| !is_implied(it))
+        {
+            let kind = if first.is_map_entry() { "map" } else { "group" };
+            let (outer, later) = (quote(outer.full_name()), quote(later.name()));
+            return Some(format!(
+                "AMBIGUOUS_MESSAGE_INDEX at {outer}: a {kind} comes before the nested message \
+                 {later}. Some clients count it as a message and others do not, so a record could \
+                 name the wrong one. Remedy: declare nested messages before {kind} fields, which \
+                 changes no field of a record."
+            ));
+        }
+        todo.extend(outer.child_messages());
+    }
+    None
 }
 
 /// Lists the fields that can be written as a `map` or a `group`, with the position of their message.

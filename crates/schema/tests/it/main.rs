@@ -10,6 +10,7 @@ mod limits;
 mod properties;
 mod protobuf;
 mod recorded;
+mod values;
 mod wire;
 
 use ottla_schema::{Format, Import, Level, Policy, Schema, check};

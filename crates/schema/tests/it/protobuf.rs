@@ -160,7 +160,7 @@ fn invalid_schemas_are_refused_with_their_line() {
 #[test]
 fn refusals_name_the_path_and_the_rule() {
     let table = "
-        optional int32 a = 1; optional string b = 2; | optional uint64 x = 1; repeated bytes b = 2; optional float c = 3; |
+        optional int32 a = 1; optional string b = 2; | optional int64 x = 1; repeated bytes b = 2; optional float c = 3; |
         optional int32 a = 1; | optional E a = 1; |
         map<int32, N> a = 1; | map<int64, N> b = 1; |
         optional int32 a = 1; | oneof o { int32 a = 1; int32 b = 2; } |
