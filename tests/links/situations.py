@@ -174,7 +174,12 @@ def parts(sites):
     new.run("objects", "flush")
     expect("records around the gap", len(records(new, "orders")), 2001)
     old.run("backup", "create", folder / "backup", "--topic", "_schemas")
-    old.run("topic", "delete", "_schemas", "--yes")
+    says(old.run("topic", "delete", "_schemas", "--yes", "--force", code=1), "ottla.schemas.listener")
+    source = old.nodes[1]
+    source.stop()
+    source.options += ["-X", "ottla.schemas.listener=off"]
+    source.start()
+    old.run("topic", "delete", "_schemas", "--yes", "--force")
     old.run("backup", "restore", folder / "backup")
     expect("the seal of a restored topic", "sealed" in old.run("config", "get", "--topic", "_schemas"), False)
     expect("exit code of the doctor", subprocess.run([binary(), "doctor", "cluster", "-b", new.bootstrap], capture_output=True, check=False).returncode, 0)

@@ -158,14 +158,18 @@ def commands(site: Site, _: Site) -> None:
     expect("deleted", site.schema("delete orders-value --permanent --yes")[0]["versions"], [1, 2])
     expect("subjects", site.schema("list --deleted"), [])
 
-    site.ottla("produce _schemas -k", '{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}', text="no JSON\n")
-    site.ask("config set --topic _schemas cleanup.policy=delete")
+    key = '{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}'
+    site.ottla("produce _schemas -k", key, text="no JSON\n", code=1)
+    site.ottla("produce _schemas --client-id __admin_client -k", key, text="no JSON\n")
 
     def findings() -> list[Any]:
-        checks = json.loads(site.ottla("doctor cluster --output json", code=1)[0])
+        command = [binary(), "doctor", "cluster", "-b", site.bootstrap, "--schemas", site.url, "--output", "json"]
+        checks = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
         return [it for it in checks if it["check"] == "schemas" and it["status"] != "ok"]
 
-    until("the doctor finds the setting and the record", lambda: len(findings()) == 2)
+    until("the doctor finds the record", lambda: len(findings()) == 1)
+    site.ottla("produce _schemas --client-id __admin_client --tombstone -k", key, text="\n")
+    until("the doctor's advice helps", lambda: not findings())
 
 
 def python() -> Client:

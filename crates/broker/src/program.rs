@@ -17,7 +17,7 @@ pub struct Process {
     /// cluster has some. It then founds no new cluster on an empty disk.
     pub peers_mark: Option<std::path::PathBuf>,
     pub log_levels: Option<Arc<dyn LogLevels>>,
-    /// Without it, topics with `ottla.schema.validation` accept no records on this node.
+    /// Without it, topics with `ottla.schema.validation` accept no records on this node. With it, the cluster guards `_schemas`.
     pub schemas: Option<Arc<dyn SchemaValidator>>,
     #[doc(hidden)]
     pub reload_store: Option<ReloadStore>,
@@ -45,6 +45,12 @@ pub trait SchemaValidator: Send + Sync {
 
     /// Learns every schema that was registered before the call. Returns whether that succeeded.
     fn catch_up(&self) -> BoxFuture<'_, bool>;
+
+    /// Whether a producer other than the registry may write records with these keys to `_schemas`. `None` if the
+    /// registry cannot tell at the moment.
+    fn admits_foreign(&self, _keys: Vec<Vec<u8>>) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(async { Some(false) })
+    }
 }
 
 /// The records of a batch that a [`SchemaValidator`] refuses.

@@ -293,6 +293,7 @@ impl Controller {
         target: &ConfigResource,
         changes: Vec<Change>,
     ) -> Result<Vec<MetadataRecord>, Refused> {
+        self.check_keeps_schemas(target, &changes)?;
         let mut records = self.check_links_allow(target, &changes)?;
         records.extend(self.change_settings(target, changes)?);
         self.check_durability(&records)?;

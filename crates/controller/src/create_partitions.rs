@@ -47,6 +47,7 @@ impl Controller {
                 continue;
             }
             let grown = (self.check_is_no_copy(&topic.name))
+                .and_then(|()| self.check_may_grow(&topic.name))
                 .and_then(|()| self.grow(topic, decided.room(), &mut placer));
             answer(&topic.name, grown.and_then(|new| decided.take(new)));
         }

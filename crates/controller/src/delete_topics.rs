@@ -116,7 +116,9 @@ impl Controller {
             }
         }
         for (count, (id, name)) in deleted.into_iter().enumerate() {
-            if count < RECORDS_MAX {
+            if let Err(refused) = self.check_may_delete(&name) {
+                answer(Some(name), id, Some(refused));
+            } else if count < RECORDS_MAX {
                 draft.push(RemoveTopicRecord { topic_id: id }.into());
                 self.release_shared_objects(id, draft);
                 answer(Some(name), id, None);

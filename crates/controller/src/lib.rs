@@ -56,6 +56,7 @@ mod links;
 mod placement;
 mod reassignments;
 mod reports;
+mod schemas_topic;
 mod scram_credentials;
 mod sessions;
 mod settings;

@@ -28,6 +28,10 @@ pub const OBJECTS_VERSION: &str = "ottla.objects.version";
 /// Level 1 lets the log have links, and topics that a link has sealed. The first of either raises it.
 pub const LINKS_VERSION: &str = "ottla.links.version";
 
+/// A broker that runs the schema registry lists this among the features of its registration. It has no levels, and
+/// clients do not see it.
+pub const RUNS_REGISTRY: &str = "ottla.runs.registry";
+
 /// A feature and its supported levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {

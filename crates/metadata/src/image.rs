@@ -131,6 +131,14 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
+    /// Whether this is the topic of a schema registry that a registered broker runs. A broker that is down counts too.
+    #[must_use]
+    pub fn guards(&self, topic: &str) -> bool {
+        topic == crate::names::SCHEMAS_TOPIC
+            && (self.brokers().flat_map(|it| &it.features))
+                .any(|it| it.name == crate::features::RUNS_REGISTRY)
+    }
+
     /// The registered brokers, sorted by id.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers.values()

@@ -18,6 +18,8 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// The topic of the schema registry. For Kafka's clients it is an ordinary one.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
+/// The transactional id with which each schema registry writes to its topic.
+pub const SCHEMAS_TRANSACTIONAL_ID: &str = "ottla-schemas";
 /// The metadata log. Clients cannot create a topic with this name.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 

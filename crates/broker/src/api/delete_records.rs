@@ -42,7 +42,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequ
                 Ok(found) if found.is_internal() => {
                     result.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
                 }
-                Ok(found) if !found.config.deletes() => {
+                Ok(found) if !found.config.deletes() || image.guards(&found.name) => {
                     result.error_code = ErrorCode::POLICY_VIOLATION.0;
                 }
                 Ok(found) => {

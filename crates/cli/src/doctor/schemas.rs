@@ -30,7 +30,7 @@ pub(super) async fn check(
         let what = format!(
             "{TOPIC} has {partitions} partitions, and the schema registry needs exactly one"
         );
-        let next = "restore the topic from a backup; or save its records with `ottla consume -f json`, and write them to a new topic of this name with one partition";
+        let next = "restart the brokers without ottla.schemas.listener; then restore the topic from a backup, or save its records with `ottla consume -f json`, and write them to a new topic of this name with one partition";
         checks.fail(CHECK, what, next);
     }
     let settings = admin::config::entries(admin, Resource::topic(TOPIC), None, TOPIC).await?;
@@ -62,7 +62,7 @@ pub(super) async fn check(
             checks.fail(
                 CHECK,
                 what,
-                "write a tombstone or a valid value with the same key",
+                "write a tombstone or a valid value with the same key: `ottla produce _schemas --client-id __admin_client`",
             );
         }
     }

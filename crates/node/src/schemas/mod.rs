@@ -162,6 +162,10 @@ impl SchemaValidator for Schemas {
             }
         })
     }
+
+    fn admits_foreign(&self, keys: Vec<Vec<u8>>) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(async move { self.service.get()?.admits_foreign(&keys).await })
+    }
 }
 
 fn client_config(monitor: &dyn Monitor) -> Result<Config> {

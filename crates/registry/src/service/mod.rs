@@ -51,7 +51,7 @@ use tokio::sync::Mutex;
 
 use self::cache::Cache;
 use self::problem::{Code, Problem};
-use self::records::Change;
+use self::records::{Change, Key};
 use self::state::State;
 use self::status::Counters;
 use crate::{Request, Response, Transport};
@@ -104,7 +104,7 @@ pub struct Service<E: Env> {
 
 struct OwnerCheck<E: Env> {
     admin: Admin<E>,
-    valid_until: Option<Mono>,
+    found_none: Option<Mono>,
 }
 
 /// The changes that a request makes, and its result.
@@ -121,7 +121,7 @@ impl<E: Env> Service<E> {
             table: Table::open(&client, table),
             owner_check: Arc::new(Mutex::new(OwnerCheck {
                 admin: client.admin(),
-                valid_until: None,
+                found_none: None,
             })),
             counters: Arc::default(),
             cache: Arc::new(Cache::new(
@@ -138,6 +138,16 @@ impl<E: Env> Service<E> {
             Ok(body) => Response { status: 200, body },
             Err(problem) => problem.into(),
         }
+    }
+
+    /// Whether a broker may append records with these keys from another producer. Confluent's
+    /// registry writes a record without an effect before it joins its group, and then owns the
+    /// topic. Returns `None` if the group's coordinator does not answer.
+    pub async fn admits_foreign(&self, keys: &[Vec<u8>]) -> Option<bool> {
+        if keys.iter().all(|it| Key::decode(it) == Ok(Key::Ignored)) {
+            return Some(true);
+        }
+        self.has_other_owner(Duration::ZERO).await.ok()
     }
 
     /// Looks at a state that has every acknowledged change.
@@ -165,7 +175,12 @@ impl<E: Env> Service<E> {
         if changes.is_empty() {
             return Ok(result);
         }
-        self.check_owner().await?;
+        if self.has_other_owner(OWNER_CHECK_PERIOD).await? {
+            return Err(Code::Store.because(format!(
+                "Another registry owns the topic {TOPIC}: the group {FOREIGN_GROUP} has members. \
+                 Stop that registry, or send changes to it"
+            )));
+        }
         let update = self.table.update(|| {
             let decision = decide();
             async {
@@ -184,11 +199,12 @@ impl<E: Env> Service<E> {
     }
 
     /// Another registry would write without the transactional id, and hand out the same ids.
-    async fn check_owner(&self) -> Result<(), Problem> {
+    /// A finding that there is none may be up to `age_max` old.
+    async fn has_other_owner(&self, age_max: Duration) -> Result<bool, Problem> {
         let asked = self.env.clock().mono();
         let mut check = self.owner_check.lock().await;
-        if check.valid_until > Some(asked) {
-            return Ok(());
+        if check.found_none.is_some_and(|it| it.after(age_max) > asked) {
+            return Ok(false);
         }
         let timeout = check.admin.cluster().options().timeout;
         if self.env.clock().mono() >= asked.after(timeout) {
@@ -199,10 +215,8 @@ impl<E: Env> Service<E> {
         for (_, group) in check.admin.describe_groups(&[FOREIGN_GROUP.into()]).await {
             match group {
                 Ok(group) if !group.members.is_empty() => {
-                    return Err(Code::Store.because(format!(
-                        "Another registry owns the topic {TOPIC}: the group {FOREIGN_GROUP} has \
-                         members. Stop that registry, or send changes to it"
-                    )));
+                    check.found_none = None;
+                    return Ok(true);
                 }
                 Err(error) if error.code() != Some(ErrorCode::GROUP_ID_NOT_FOUND) => {
                     return Err(Problem::unavailable(error));
@@ -210,8 +224,8 @@ impl<E: Env> Service<E> {
                 _ => {}
             }
         }
-        check.valid_until = Some(self.env.clock().mono().after(OWNER_CHECK_PERIOD));
-        Ok(())
+        check.found_none = Some(self.env.clock().mono());
+        Ok(false)
     }
 }
 
@@ -239,7 +253,7 @@ fn entries(state: &State, changes: &[Change]) -> Result<Vec<Entry>, Problem> {
     if let Some(problem) = state.unreadable().next() {
         return Err(Code::Store.because(format!(
             "The registry makes no changes, because {problem}. Write a tombstone or a valid \
-             value with the same key"
+             value with the same key, as the client __admin_client"
         )));
     }
     let entries = changes.iter().flat_map(|change| {

@@ -4,6 +4,7 @@
 mod site;
 
 mod api;
+mod guard;
 mod invariants;
 mod moving;
 mod serdes;

@@ -168,4 +168,8 @@ impl SchemaValidator for Validator {
     fn catch_up(&self) -> BoxFuture<'_, bool> {
         Box::pin(async { self.0.catch_up().await.is_ok() })
     }
+
+    fn admits_foreign(&self, keys: Vec<Vec<u8>>) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(async move { self.0.admits_foreign(&keys).await })
+    }
 }

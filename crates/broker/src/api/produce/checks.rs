@@ -22,6 +22,8 @@ use crate::api::Call;
 use crate::context::Context;
 use crate::guard::with_partition;
 
+/// As in Kafka, a client with this id may write to the topics that the cluster itself maintains.
+pub(super) const ADMIN_CLIENT: &str = "__admin_client";
 /// An answer names so many invalid records at most.
 const RECORD_ERRORS_MAX: usize = 1_000;
 
@@ -82,7 +84,7 @@ pub(super) fn admit<E: Env>(
     if acks.is_none() {
         return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
     }
-    if topic.is_internal() && call.client_id.as_deref() != Some("__admin_client") {
+    if topic.is_internal() && call.client_id.as_deref() != Some(ADMIN_CLIENT) {
         return Err(Refusal::new(
             ErrorCode::INVALID_TOPIC_EXCEPTION,
             format!("Cannot append to internal topic {}", topic.name),

@@ -15,7 +15,7 @@ use shard::ledger::Client;
 use types::{ErrorCode, Mono, TopicPartition, Wall};
 
 use super::checks::{Refusal, Validator, admit};
-use super::links;
+use super::{links, schemas};
 use crate::api::Call;
 use crate::guard::{Topic, TransactionalId, Write};
 
@@ -114,6 +114,10 @@ impl<'a, E: Env> Intake<'a, E> {
         {
             batch =
                 Box::pin((self.validator).check_schemas(call.context, topic, depth, batch)).await?;
+        }
+        if !is_forwarded && self.image.guards(&topic.found?.name) {
+            let id = self.transactional_id.as_deref();
+            Box::pin(schemas::check_writer(call, id, &batch)).await?;
         }
         Ok(Accepted {
             partition,

@@ -2,16 +2,20 @@
 //!
 //! A refusal is final only if the registry has read its topic to the end after the batch arrived.
 //! So a record whose schema was acknowledged before is never refused for good.
+//!
+//! It also keeps other producers out of the registry's own topic.
 
 use env::{Clock, Either, Env, race};
 use flow::slice::TimeSlice;
 use flow::wait::until;
 use metadata::SchemaValidation;
+use metadata::names::{SCHEMAS_TOPIC, SCHEMAS_TRANSACTIONAL_ID};
 use records::validate::is_compressed;
 use records::{Batch, BatchError, RecordViews, Validated};
 use types::{ErrorCode, mutant};
 
-use super::checks::Refusal;
+use super::checks::{ADMIN_CLIENT, Refusal};
+use crate::api::Call;
 use crate::context::Context;
 use crate::program::{InvalidRecords, SchemaValidator};
 
@@ -73,6 +77,58 @@ pub(super) async fn check<E: Env>(
             _ => return Err(try_again("this broker cannot read the latest schemas")),
         }
     }
+}
+
+/// Checks a batch for `_schemas`. A stray record could give an id to another schema, or stop all changes.
+pub(super) async fn check_writer<E: Env>(
+    call: &mut Call<'_, E>,
+    transactional_id: Option<&str>,
+    batch: &Validated,
+) -> Result<(), Refusal> {
+    let is_of_registry = batch.header.attributes.is_transactional()
+        && transactional_id == Some(SCHEMAS_TRANSACTIONAL_ID);
+    if is_of_registry || call.client_id.as_deref() == Some(ADMIN_CLIENT) {
+        return Ok(());
+    }
+    let context = call.context;
+    let is_admitted = match &context.cluster.process.schemas {
+        Some(registry) => {
+            // The keys of a large batch stay unread. An empty key is none of a registry.
+            let admits = registry.admits_foreign(keys(batch).unwrap_or_else(|| vec![Vec::new()]));
+            let deadline = context.env.clock().mono().after_ms(CATCH_UP_MS);
+            match race(admits, until(&context.env, Some(deadline))).await {
+                Either::First(is_admitted) => is_admitted,
+                Either::Second(()) => None,
+            }
+        }
+        None => Some(false),
+    };
+    match is_admitted {
+        Some(true) => Ok(()),
+        Some(false) => Err(Refusal::new(
+            ErrorCode::POLICY_VIOLATION,
+            format!(
+                "Only the schema registry writes to {SCHEMAS_TOPIC}. Add schemas with `ottla schema register` or \
+                 `ottla schema import`. To repair the topic by hand, use the client id {ADMIN_CLIENT}."
+            ),
+        )),
+        None => Err(Refusal::new(
+            ErrorCode::NOT_ENOUGH_REPLICAS,
+            format!("This broker cannot find out whether another registry owns {SCHEMAS_TOPIC}"),
+        )),
+    }
+}
+
+fn keys(batch: &Validated) -> Option<Vec<Vec<u8>>> {
+    let body = Batch::parse(&batch.bytes)
+        .ok()?
+        .body(QUICK_BYTES_MAX)
+        .ok()?;
+    if body.len() > QUICK_BYTES_MAX {
+        return None;
+    }
+    let records = RecordViews::new(&body, batch.header.records_count).ok()?;
+    records.map(|it| Some(it.ok()?.key?.to_vec())).collect()
 }
 
 fn check_within(

@@ -118,12 +118,17 @@ impl<E: Env> Lifecycle<E> {
             min_supported_version: feature.level_min,
             max_supported_version: feature.level_max,
         });
+        let registry = self.cluster.process.schemas.as_ref().map(|_| Feature {
+            name: Str::from_static(metadata::features::RUNS_REGISTRY),
+            min_supported_version: 0,
+            max_supported_version: 0,
+        });
         BrokerRegistrationRequest {
             broker_id: config.node_id.0,
             cluster_id: Str::from(self.cluster.image().cluster_id().as_str()),
             incarnation_id: self.incarnation_id,
             listeners,
-            features: features.collect(),
+            features: features.chain(registry).collect(),
             rack: config.rack.as_ref().map(Str::from),
             log_dirs: self.log_dirs.clone(),
             previous_broker_epoch: clean_stop::load(env.disk(), &config.log_dir)
