@@ -15,6 +15,7 @@ from typing import Any
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("backup", "clients", "cluster", "streams", "tools")]
 import faults
 import folder
+import keys
 import mistakes
 from nodes import Cluster
 from run import Missing
@@ -44,7 +45,7 @@ def tell(results: Results, name: str, begin: Callable[[ExitStack, Cluster, Clust
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--sample", action="store_true", help="only the faults, with one kill and without Java")
-    parser.add_argument("--only", default="", metavar="WORD", help="`faults`, `folder`, `mistakes`, or a word of a story in the last two")
+    parser.add_argument("--only", default="", metavar="WORD", help="`faults`, `keys`, `folder`, `mistakes`, or a word of a story in the last two")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     # No test may use the endpoint or the keys of the machine.
@@ -53,6 +54,8 @@ def main() -> int:
     results = Results("tiers-sample" if options.sample else "tiers")
     if options.only in "faults":
         tell(results, "faults", lambda *site: faults.Story(*site, options.sample), faults.SAMPLE if options.sample else faults.STEPS)
+    if not options.sample and options.only in "keys":
+        tell(results, "keys", keys.Story, keys.STEPS)
     for step in [] if options.sample else folder.STEPS:
         if options.only in f"folder {step.__name__}":
             tell(results, step.__name__[:12], lambda _cleanup, cluster, _new: folder.Story(cluster), [step])
