@@ -8,9 +8,7 @@
 //! name in their settings. Its sessions then outlast a new password, which it gets only with its next start.
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll};
 
 use metadata::SecurityImage;
 use security::sasl::Basis;
@@ -36,11 +34,12 @@ struct Session {
     end: Option<oneshot::Sender<()>>,
 }
 
-/// Is ready when the connection must be closed. Dropping it removes the connection.
+/// Dropping it removes the connection.
 pub(crate) struct Revocation {
     logins: Arc<Logins>,
     connection: u64,
-    ended: oneshot::Receiver<()>,
+    /// Is ready when the connection must be closed.
+    pub ended: oneshot::Receiver<()>,
 }
 
 impl Logins {
@@ -127,14 +126,6 @@ impl Session {
         if let Some(end) = self.end.take_if(|_| !self.is_spared) {
             let _ = end.send(());
         }
-    }
-}
-
-impl Future for Revocation {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        Pin::new(&mut self.ended).poll(cx).map(drop)
     }
 }
 

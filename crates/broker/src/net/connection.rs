@@ -138,7 +138,7 @@ pub(crate) async fn serve<E: Env>(
     let mut revocation = (security.sasl.is_some()).then(|| context.guard.logins.watch(id));
     // This is polled before each step of the connection. So a revoked session gets no further byte, and no request is read.
     let mut writing = poll_fn(|cx| {
-        if (revocation.as_mut()).is_some_and(|it| Pin::new(it).poll(cx).is_ready()) {
+        if (revocation.as_mut()).is_some_and(|it| Pin::new(&mut it.ended).poll(cx).is_ready()) {
             let why = "the password or the token of its login was changed or deleted";
             return Poll::Ready(End::Closed(Closing::new(Reason::Revoked, why)));
         }
