@@ -79,7 +79,7 @@ fn of_cluster(topic: &Str) -> Option<Need> {
     let why = match topic.as_str() {
         OFFSETS_TOPIC => "is internal, and without it all groups lose their committed offsets",
         SCHEMAS_TOPIC => {
-            "has the registry's schemas, and without them records cannot be read and ids are used again"
+            "belongs to the schema registry, and without its schemas records cannot be read and ids are used again"
         }
         name if names::is_internal(name) => "is internal, and has the state of the coordinators",
         _ => return None,
