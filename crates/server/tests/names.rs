@@ -100,6 +100,39 @@ fn a_shell_reads_advice_as_the_name() {
     });
 }
 
+/// Commands whose advice has only numbers, words of the program, or paths that the operator has chosen.
+const WITHOUT_NAMES: &[&str] = &[
+    "cluster remove",
+    "cluster undrain",
+    "config unset",
+    "explain",
+    "log repair",
+    "objects restore-groups",
+    "schema show --id",
+];
+
+#[test]
+fn no_advice_formats_a_name_without_quoting_it() {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let sources = stdout_of("find */src -name '*.rs' ! -name tests.rs", &crates);
+    assert!(sources.lines().count() > 100, "{sources}");
+    for path in sources.lines() {
+        let source = fs::read_to_string(crates.join(path)).unwrap();
+        let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
+        for advice in code.split("`ottla ").skip(1) {
+            let advice = advice.split('`').next().unwrap();
+            // A constant is the program's own word.
+            let is_variable =
+                |rest: &str| rest.starts_with(|it: char| it.is_lowercase() || "}0".contains(it));
+            assert!(
+                !advice.split('{').skip(1).any(is_variable)
+                    || WITHOUT_NAMES.iter().any(|it| advice.starts_with(it)),
+                "{path}: write `ottla {advice}` with command!"
+            );
+        }
+    }
+}
+
 #[test]
 fn the_name_of_a_group_stays_text_in_every_output() {
     let logs = TempDir::new();

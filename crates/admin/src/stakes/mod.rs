@@ -160,7 +160,10 @@ impl Stakes {
     pub fn plan(&self) -> String {
         match self.losses.is_empty() {
             true => String::new(),
-            false => format!("This deletes records:\n  {}\n", self.lines().join("\n  ")),
+            false => format!(
+                "This deletes records:{}\n",
+                crate::output::indented(self.lines())
+            ),
         }
     }
 

@@ -30,9 +30,9 @@ pub(super) fn tell_of_old_letters(group: &Group, topics: &[Planned<'_>]) {
     let is_restored = topics.iter().any(|it| it.source == name && !it.is_original);
     if !name.is_empty() && !is_restored && targets.any(|it| !it.saved.keeps_offsets()) {
         tell!(
-            "the dead letters in {0} are not restored, and name the old offsets of their tasks; to redrive them, \
-             restore that topic under another name with `--topic {0}=NAME`, and use the copy",
-            admin::output::printable(name)
+            "the dead letters in {name} are not restored, and name the old offsets of their tasks; to redrive them, \
+             restore that topic under another name with {}, and use the copy",
+            admin::output::command!("--topic {}=NAME", name)
         );
     }
 }

@@ -291,7 +291,7 @@ fn write_maps(file: File, maps: &OffsetMaps) -> std::io::Result<()> {
     writeln!(out, "topic,partition,old_offset,new_offset,records")?;
     for (at, map) in maps {
         for run in &map.runs {
-            let (topic, partition) = (&at.topic, at.partition);
+            let (topic, partition) = (text::escape::csv(&at.topic), at.partition);
             writeln!(
                 out,
                 "{topic},{partition},{},{},{}",

@@ -199,8 +199,9 @@ impl Planned<'_> {
                 format!("nothing was restored: topic {name} {why}"),
             )
             .next(format!(
-                "name the other topics with `--topic`, or restore a copy with `--topic {source}=NAME --skip groups`; \
-                 delete the topic only if you do not need its records"
+                "name the other topics with `--topic`, or restore a copy with {}; \
+                 delete the topic only if you do not need its records",
+                admin::output::command!("--topic {}=NAME --skip groups", source)
             ))
         };
         let (has, needs) = (found.partitions.len(), self.targets.len());

@@ -9,7 +9,7 @@ use admin::config::{Changes, Setting, apply, changes, entries, suggestion};
 use admin::confirm::Forcible;
 use admin::connect::{Connect, Deadline};
 use admin::exit::{Exit, Failure};
-use admin::output::{self, Output, counted, rows, tell};
+use admin::output::{self, Output, command, counted, rows, tell};
 use admin::stakes::{Action, at_stake};
 use admin::topic::show::replication;
 use anyhow::Result;
@@ -331,8 +331,8 @@ pub(crate) async fn apply_and_tell(
 fn tell_reset(topic: &str, setting: &Setting) {
     let Some(next) = setting.synonyms.iter().find(|it| it.source != "topic") else {
         return tell!(
-            "`ottla config get --topic {topic} {}` shows the value in effect",
-            setting.key
+            "{} shows the value in effect",
+            command!("ottla config get --topic {} {}", topic, setting.key)
         );
     };
     let [old, new] = [&setting.value, &next.value].map(|it| it.as_deref().unwrap_or_default());
@@ -345,7 +345,12 @@ fn tell_reset(topic: &str, setting: &Setting) {
     if setting.key == MIN_INSYNC_REPLICAS && new.parse::<usize>().ok() < old.parse().ok() {
         tell!(
             "warning: {MIN_INSYNC_REPLICAS} falls from {old} to {new}, so a write with acks=all can be on fewer replicas\n\
-             next: with three replicas, run `ottla topic alter {topic} --set {MIN_INSYNC_REPLICAS}=2`"
+             next: with three replicas, run {}",
+            command!(
+                "ottla topic alter {} --set {}=2",
+                topic,
+                MIN_INSYNC_REPLICAS
+            )
         );
     }
 }

@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use admin::exit::{Exit, Failure};
 use admin::group::change::is_share;
-use admin::output::tell;
+use admin::output::{command, tell};
 use admin::range::{self, Ends, Point, Range};
 use anyhow::Result;
 use client::{
@@ -46,7 +46,8 @@ pub(super) async fn read(
         }) => Reset::Latest,
         Some(_) => {
             let text = "with --group, -o can only be start or end: it applies if the group has no committed offset";
-            let next = format!("`ottla group seek {name} --to OFFSET` changes the group's offsets");
+            let next =
+                command!("ottla group seek {} --to OFFSET", name) + " changes the group's offsets";
             return Err(Failure::usage(text).next(next).into());
         }
     };
@@ -218,7 +219,8 @@ async fn refused(admin: &mut Admin<TokioEnv>, group: &str, error: &client::Error
     }
     let text = format!("group {group} is a share group, which only share consumers can join");
     Failure::new(Exit::Precondition, text).next(format!(
-        "leave out --group to look at the records, or take them from the queue with `--share-group {group}`"
+        "leave out --group to look at the records, or take them from the queue with {}",
+        command!("--share-group {}", group)
     ))
 }
 

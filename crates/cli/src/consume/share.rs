@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use admin::exit::{Exit, Failure};
-use admin::output::{counted, printable, tell};
+use admin::output::{command, counted, tell};
 use admin::range::{self, Ends};
 use anyhow::Result;
 use clap::ValueEnum;
@@ -42,7 +42,8 @@ pub(super) fn check(args: &Consume) -> Result<(), Failure> {
     };
     let (option, next) = if args.offset.is_some() || args.from_beginning {
         let next = format!(
-            "`ottla group share seek {group} --to start --topic TOPIC` sets where all workers start"
+            "{} sets where all workers start",
+            command!("ottla group share seek {} --to start --topic TOPIC", group)
         );
         ("-o and --from-beginning", next)
     } else if args.read_committed || args.read_uncommitted {
@@ -51,7 +52,12 @@ pub(super) fn check(args: &Consume) -> Result<(), Failure> {
             false => ("--read-uncommitted", "read_uncommitted"),
         };
         let next = format!(
-            "`ottla config set --group {group} share.isolation.level={level}` sets it for all workers"
+            "{} sets it for all workers",
+            command!(
+                "ottla config set --group {} share.isolation.level={}",
+                group,
+                level
+            )
         );
         (option, next)
     } else if args.filter.is_some() {
@@ -193,10 +199,14 @@ impl Queue {
             (offsets.iter()).any(|(at, it)| at.topic == **topic && it.start.is_some())
         };
         if let Some(topic) = topics.iter().find(|topic| !has_read(topic)) {
-            let group = printable(group);
+            let seek = command!(
+                "ottla group share seek {} --to start --topic {}",
+                group,
+                topic
+            );
             tell!(
                 "group {group} is new in topic {topic}, and by default skips the existing records; \
-                 `ottla group share seek {group} --to start --topic {topic}` includes them"
+                 {seek} includes them"
             );
         }
         Ok(Ok(topics))

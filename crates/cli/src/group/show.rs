@@ -108,7 +108,7 @@ fn text(group: &DescribedGroup, output: Output) -> String {
         group.lag
     ));
     if let Some(given_up) = given_up_text(&group.given_up) {
-        text.push_str(&format!("given up:     {given_up}\n"));
+        text.push_str(&lines!("given up:     {given_up}\n"));
     }
     if !group.partitions.is_empty() {
         text.push('\n');

@@ -214,7 +214,7 @@ fn explain(error: &object_store::Error) -> ObjectError {
     if let Some(failure) = Failure::of(error) {
         return failure.error.clone();
     }
-    let why = responses::printable(&pki::web::root_cause(error).to_string());
+    let why = responses::shortened(&pki::web::root_cause(error).to_string());
     match error {
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
             ObjectError::new(ErrorKind::Refused(Refusal::Credentials), why)

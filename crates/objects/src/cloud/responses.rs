@@ -102,7 +102,7 @@ pub(super) fn of_bucket(head: Head<'_>, method: &Method, is_listing: bool, body:
         .flatten();
     let why = parts.fold(status.to_string(), |all, part| format!("{all}: {part}"));
     let recognised = refusals::recognise(code.unwrap_or_default(), &why);
-    let why = printable(&why);
+    let why = shortened(&why);
     let refused = |why_not, remedy: &str| {
         ObjectError::new(ErrorKind::Refused(why_not), why.clone()).with_remedy(remedy)
     };
@@ -175,7 +175,7 @@ pub(super) fn of_credentials(
         false => ErrorKind::Refused(Refusal::Credentials),
     };
     let why = code.map_or(status.to_string(), |it| {
-        printable(&format!("{status}: {it}"))
+        shortened(&format!("{status}: {it}"))
     });
     ObjectError::new(kind, format!("{origin} gives no credentials: {why}"))
         .with_remedy("check the role or the service account, and that this machine may use it")
@@ -190,10 +190,7 @@ pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     (xml.split('<')).find_map(|it| it.strip_prefix(name)?.strip_prefix('>'))
 }
 
-/// A service's text, on one line and without commands for a terminal.
-pub(super) fn printable(text: &str) -> String {
-    let chars = text.chars().take(MESSAGE_CHARS_MAX);
-    chars
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect()
+/// The start of a service's text.
+pub(super) fn shortened(text: &str) -> String {
+    text.chars().take(MESSAGE_CHARS_MAX).collect()
 }

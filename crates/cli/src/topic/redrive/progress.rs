@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::exit::{Exit, Failure};
-use admin::output::tell;
+use admin::output::{command, tell};
 use admin::range::{self, Ends};
 use anyhow::Result;
 use client::{
@@ -206,7 +206,7 @@ impl Lock {
             "nothing was changed: another run is moving the letters of {}",
             letters.name
         );
-        let next = format!("`ottla group describe {group}` shows where it runs");
+        let next = command!("ottla group describe {}", group) + " shows where it runs";
         Lock { member, group }.release().await;
         Err(Failure::new(Exit::Precondition, text).next(next).into())
     }

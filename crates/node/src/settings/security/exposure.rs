@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use admin::output::{Lines, command, indented};
+use admin::output::{Lines, command, indented, lines};
 use anyhow::{Result, bail};
 use broker::BrokerConfig;
 use broker::config::{address, is_local_host};
@@ -124,10 +124,10 @@ fn check_is_asked_for(settings: &Settings, open: &str, is_strict: bool) -> Resul
         true => "set the variable KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092".to_owned(),
         false => format!("add `-X listeners={open}`"),
     };
-    bail!(
+    bail!(Lines(lines!(
         "the node would listen on {open}, where everybody on the network gets in without a login, and no setting asks for that\n\
          next: if you trust the network, {asking}; otherwise follow docs/operating/security.md"
-    )
+    )))
 }
 
 /// The settings that make the open listeners require a login. The map replaces the old one, so it has all listeners.
