@@ -71,6 +71,15 @@ fn a_member_can_finish_a_deleted_record_that_it_holds() {
 }
 
 #[test]
+fn a_new_leader_gives_up_the_deleted_records_that_members_held() {
+    let mut q = queue_of(3, |_| {});
+    q.take("a", 2);
+    q.step(Input::LogStart(Offset(2)));
+    assert_eq!(q.fail_over(), "write from 2");
+    assert_eq!(q.losses(), "2 deleted");
+}
+
+#[test]
 fn deleted_records_wait_for_their_letters_without_stopping_the_queue() {
     let far = 5_000_000;
     let mut q = with_letters(vec![batch(far..far + 1)]);

@@ -164,6 +164,8 @@ impl SharePartition {
             restore(offsets.start..middle, true);
             restore(middle..offsets.end, false);
         }
+        // Deleted records that members held have no batch. The first step gives them up.
+        window.extend(notes.deleted_end.0);
         window.drop_finished();
         let is_new = !mutant!("SHR-start");
         let mut loaded = SharePartition {
