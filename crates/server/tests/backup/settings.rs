@@ -105,7 +105,7 @@ fn retention_spares_restored_records_until_the_operator_goes_back() {
         ottla config get --topic table delete.retention.ms | grep 86400000",
     );
     for command in advice {
-        site.on_new(command);
+        site.on_new(&format!("{command} --yes"));
     }
     site.on_new(
         "ottla backup restore b -t aged=chosen --set retention.ms=604800000
