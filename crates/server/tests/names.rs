@@ -250,12 +250,9 @@ impl<'a> Group<'a> {
     fn check_completion(&self) {
         for (typed, insertion) in [("", Insertion::Bash), ("'", Insertion::BashInQuotes)] {
             let mut bash = shell("exec bash --norc --noprofile -i", self.dir.path());
-            bash.env("PS1", "ready ")
-                .env("TERM", "dumb")
-                .env("LC_ALL", "C.UTF-8");
+            bash.env("TERM", "dumb").env("LC_ALL", "C.UTF-8");
             bash.env("OTTLA_BOOTSTRAP", &self.node.bootstrap);
             let mut bash = AtTerminal::of(bash);
-            bash.await_text("ready ");
             let is_offered = escape::completion(self.name, insertion).is_some();
             let closing = if is_offered { "" } else { typed };
             // The terminal must not see the Tab before the shell reads keys again.
