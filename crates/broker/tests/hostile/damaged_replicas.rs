@@ -189,6 +189,7 @@ fn lose_the_last_eligible_log(durability: &str) {
     for broker in [1, 2] {
         cluster.world.start(cluster.nodes[broker]);
         cluster.wait(10_000);
+        assert_ne!(cluster.leader_and_isr(&topic).0, 1);
     }
     assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2]));
     assert!(has_records(&cluster.fetch(2, &topic, 9, "")));

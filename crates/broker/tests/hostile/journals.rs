@@ -102,6 +102,17 @@ pub fn a_replica_in_doubt_waits_for_the_others() {
         assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2, 3]);
         assert_eq!(cluster.file(damaged, ENDS_IN_DOUBT), None);
     }
+    // The quorum runs, and no replica does that the log could be compared with.
+    for (damaged, other) in [(1, 2), (2, 1)] {
+        let (mut cluster, topic) = with_records(&[], &[1, 2]);
+        cluster.lose_power();
+        cluster.damage_newest_group(damaged);
+        cluster.start([damaged, 3]);
+        cluster.wait(15_000);
+        assert_eq!(cluster.leader_and_isr(&topic).0, -1);
+        cluster.start([other]);
+        assert_eq!(cluster.append(&topic), Ok(RECORDS));
+    }
 }
 
 #[test]
