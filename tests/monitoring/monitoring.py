@@ -49,6 +49,7 @@ class Story:
             f"sasl.enabled.mechanisms=SCRAM-SHA-512\nottla.metrics.token={TOKEN}" if n == 1 else "",
             "ssl.keystore.location=expiring.pem" if n == 2 else "",
             "ottla.schemas.listener=127.0.0.1:0" if n == 3 else "",
+            "share.coordinator.state.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1\noffsets.topic.num.partitions=3\nottla.disk.reserve.bytes=0",
         )
         self.pids[n] = int(self.site.run(f"ottla serve --config node-{n}.properties &>> node-{n}.log & echo $!"))
@@ -108,6 +109,7 @@ class Story:
                 self.batch = batch([b"x"] * 10, timestamp=int(time.time() - hours * 3600) * 1000)
                 self.produce("orders", partition, self.batch)
         self.ottla("consume orders --from-beginning --until-end")
+        self.ottla("group share seek workers --to start --topic archive --yes")
         self.ottla("topic trim orders --before 10 --yes")
         for group, offset in ("trimmed", 0), ("slow", 25), ('"done"\n\\', 30):
             self.commit(group, "orders", dict.fromkeys(range(3), offset))
