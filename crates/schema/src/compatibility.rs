@@ -13,6 +13,18 @@ const REPORT_MAX: usize = 100;
 /// The budget of a check has a fixed part, and a part for each byte of the compared schemas.
 const STEPS: usize = 5_000_000;
 const STEPS_PER_BYTE: usize = 10;
+/// See [`Incompatibility::alters_values`].
+const ALTERING_RULES: [&str; 9] = [
+    "BYTES_READ_AS_TEXT",
+    "ENUM_RENUMBERED",
+    "FIELD_DEFAULT_CHANGED",
+    "FIELD_LABEL_CHANGED",
+    "FIELD_RANGE_CHANGED",
+    "FIELD_RENUMBERED",
+    "FIELD_SCALAR_KIND_CHANGED",
+    "LOGICAL_TYPE_CHANGED",
+    "NUMBER_ROUNDED",
+];
 
 /// Which of two versions reads the records of the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +49,14 @@ pub struct Incompatibility {
     pub remedy: String,
     /// A JSON document that the writer accepts and the reader refuses.
     pub example: Option<String>,
+}
+
+impl Incompatibility {
+    /// Whether the reader can get another value than the writer meant, without an error.
+    #[must_use]
+    pub fn alters_values(&self) -> bool {
+        ALTERING_RULES.contains(&self.rule)
+    }
 }
 
 impl fmt::Display for Incompatibility {

@@ -73,6 +73,15 @@ impl Meaning {
     }
 }
 
+/// Java's libraries put U+FFFD in the place of bytes that are not UTF-8, and go on.
+pub(crate) fn bytes_read_as_text() -> Finding {
+    Finding::new(
+        "BYTES_READ_AS_TEXT",
+        "a reader of string replaces the writer's bytes that are not UTF-8, or fails",
+        "keep the bytes, and add a new field for the text",
+    )
+}
+
 impl fmt::Display for Meaning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&*self.name, self.precision) {

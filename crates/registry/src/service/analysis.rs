@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use client::table::Table;
 use env::{Env, Spawner};
-use schema::{DEPTH_MAX, Format, Identity, Import, Level, Likeness, Schema};
+use schema::{
+    DEPTH_MAX, Format, Identity, Import, Incompatibility, Level, Likeness, Policy, Schema,
+};
 
 use super::cache::{Cache, Purpose};
 use super::problem::Problem;
@@ -18,6 +20,8 @@ use crate::{Definition, Version};
 
 /// No further version is compared after this many conflicts.
 const CONFLICTS_MAX: usize = 100;
+/// A level that is not transitive looks for altered values in so many versions before the latest.
+const HISTORY_MAX: usize = 100;
 
 /// Everything in the state that the analysis of a new schema depends on.
 #[derive(Clone, PartialEq)]
@@ -80,7 +84,7 @@ impl Basis {
         self.live_versions().next_back().map(|it| &*it.1.schema)
     }
 
-    pub fn live_versions(&self) -> impl DoubleEndedIterator<Item = &(i32, Slot)> {
+    pub fn live_versions(&self) -> impl DoubleEndedIterator<Item = &(i32, Slot)> + Clone {
         self.versions.iter().filter(|(_, slot)| !slot.is_deleted)
     }
 }
@@ -241,7 +245,7 @@ impl<E: Env> Parser<E> {
             group.is_none_or(|it| contract::property(old, it) == contract::property(new, it))
         });
         // One version at a time is parsed, because all of them may not fit into memory.
-        for (number, slot) in versions.take(count) {
+        for (number, slot) in versions.clone().take(count) {
             let old = self.parse(&slot.schema).map_err(|problem| Problem {
                 message: format!(
                     "{}. So version {number} cannot be compared; delete it, or set the subject's \
@@ -261,7 +265,50 @@ impl<E: Env> Parser<E> {
                 break;
             }
         }
+        if count == 1 && conflicts.is_empty() {
+            conflicts = self.altered_values(level, policy, &candidate.schema, versions);
+        }
         Ok(conflicts)
+    }
+
+    /// A field can leave with one version, and return with another meaning in a later one. A level that is not
+    /// transitive lets the reader fail on older records, but not misread them. What the latest version misreads too was
+    /// accepted before, under the level `NONE` or by an import. `versions` begins with the latest.
+    fn altered_values<'a>(
+        &self,
+        level: Level,
+        policy: Policy,
+        new: &Schema,
+        mut versions: impl Iterator<Item = &'a (i32, Slot)>,
+    ) -> Vec<String> {
+        let Some(Ok(latest)) = versions.next().map(|it| self.parse(&it.1.schema)) else {
+            return Vec::new();
+        };
+        let place = |it: &Incompatibility| (it.rule, it.direction, it.path.clone());
+        for (number, slot) in versions.take(HISTORY_MAX) {
+            let Ok(old) = self.parse(&slot.schema).map(|it| [it]) else {
+                continue;
+            };
+            // Each further comparison could use up its budget too.
+            let Ok(mut found) = schema::check(level, policy, new, &old) else {
+                break;
+            };
+            found.retain(Incompatibility::alters_values);
+            if !found.is_empty() {
+                let accepted = schema::check(level, policy, &latest, &old).unwrap_or_default();
+                let accepted = Vec::from_iter(accepted.iter().map(place));
+                found.retain(|it| !accepted.contains(&place(it)));
+            }
+            if !found.is_empty() {
+                let text = |it| {
+                    format!(
+                        "version {number}: {it} If no record has this version any more, delete it."
+                    )
+                };
+                return found.iter().map(text).collect();
+            }
+        }
+        Vec::new()
     }
 
     /// The result can be kept, because a stored schema's references cannot be deleted or replaced.

@@ -142,6 +142,39 @@ fn the_level_decides_which_versions_a_schema_must_fit() {
 }
 
 #[test]
+fn a_field_cannot_return_with_another_meaning() {
+    story(|site| async move {
+        let line = "POST /subjects/a/versions";
+        let with_time = |unit: &str, doc: &str| {
+            let kind = json!({ "type": "long", "logicalType": format!("timestamp-{unit}") });
+            let fields = [json!({ "name": "at", "type": kind, "default": 0 })];
+            let schema = json!({ "type": "record", "name": "A", "doc": doc, "fields": fields });
+            json!({ "schema": schema.to_string() })
+        };
+        site.register("a", &with_time("millis", "first")).await;
+        site.register("a", &body("A", &[])).await;
+        let message = site.refuses(line, &with_time("micros", "third"), 409).await;
+        assert!(
+            message.contains("version 1: LOGICAL_TYPE_CHANGED"),
+            "{message}"
+        );
+        // The level NONE is needed once, and not for each later version.
+        (site.ok("PUT /config/a", &json!({ "compatibility": "NONE" }))).await;
+        site.register("a", &with_time("micros", "third")).await;
+        site.ok("DELETE /config/a", NONE).await;
+        assert_eq!(
+            site.register("a", &with_time("micros", "fourth")).await.1,
+            4
+        );
+
+        site.register("a", &body("A", &[("x?", "int")])).await;
+        site.refuses(line, &with_time("micros", "sixth"), 409).await;
+        site.ok("DELETE /subjects/a/versions/1", NONE).await;
+        site.register("a", &with_time("micros", "sixth")).await;
+    });
+}
+
+#[test]
 fn normalize_makes_spellings_equal() {
     story(|site| async move {
         let json = |text: &str| json!(Definition::new(Format::Json, text));

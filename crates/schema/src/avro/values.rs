@@ -9,7 +9,7 @@ use super::{Avro, Id, Kind, Type};
 use crate::compatibility::{FINDINGS_MAX, Finding};
 use crate::error::quote;
 use crate::limits::{Spent, Steps};
-use crate::meaning::Meaning;
+use crate::meaning::{Meaning, bytes_read_as_text};
 use crate::tree::{Members, Tree, member};
 
 const PAIR_STEPS: usize = 5;
@@ -94,21 +94,20 @@ fn change(reader: &Type, writer: &Type) -> Option<Finding> {
     };
     let (read, written) = (meaning(reader), meaning(writer));
     let is_text = is_text(reader, &read) && is_text(writer, &written);
-    let rounds = matches!(
-        (&writer.kind, &reader.kind),
-        (Kind::Int | Kind::Long, Kind::Float) | (Kind::Long, Kind::Double)
-    );
-    Meaning::change(read.as_ref(), written.as_ref(), is_text).or_else(|| {
-        let (reader, writer) = (reader.keyword(), writer.keyword());
-        rounds.then(|| {
-            Finding::new(
+    let changed = Meaning::change(read.as_ref(), written.as_ref(), is_text);
+    changed.or_else(|| match (&writer.kind, &reader.kind) {
+        (Kind::Int | Kind::Long, Kind::Float) | (Kind::Long, Kind::Double) => {
+            let (reader, writer) = (reader.keyword(), writer.keyword());
+            Some(Finding::new(
                 "NUMBER_ROUNDED",
                 format!("a reader of {reader} rounds the large numbers of a writer of {writer}"),
                 format!(
                     "make the reader's type a union of {writer} and {reader}, or add a new field"
                 ),
-            )
-        })
+            ))
+        }
+        (Kind::Bytes, Kind::String) => Some(bytes_read_as_text()),
+        _ => None,
     })
 }
 

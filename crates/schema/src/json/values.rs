@@ -40,6 +40,8 @@ const PAIRED: [&str; 8] = [
 pub(super) struct Annotations {
     meaning: Option<Meaning>,
     encoding: Option<Meaning>,
+    /// The size of the integer into which a converter or a generated class reads the value.
+    bits: Option<u8>,
 }
 
 impl Annotations {
@@ -61,9 +63,11 @@ impl Annotations {
             Meaning::of_connect(title, |key| text(&schema["connect.parameters"][key]))
         });
         let named = |name| Meaning::new(name, |key| text(&schema[key]));
+        let bits = |key: &str| schema[key].as_str()?.strip_prefix("int")?.parse().ok();
         let own = Self {
             meaning: of_connect.or_else(|| schema["logicalType"].as_str().or(format).map(named)),
             encoding: schema[ENCODING].as_str().map(named),
+            bits: bits("connect.type").or_else(|| bits(FORMAT)),
         };
         (own != Self::default()).then(|| Box::new(own))
     }
@@ -73,6 +77,7 @@ impl Annotations {
         Self {
             meaning: all.clone().find_map(|it| it.meaning.clone()),
             encoding: all.clone().find_map(|it| it.encoding.clone()),
+            bits: all.clone().find_map(|it| it.bits),
         }
     }
 }
@@ -223,8 +228,16 @@ impl<'a> Walk<'a> {
         let [from, to] = [&own, &other].map(|it| Annotations::of_all(it.iter().copied()));
         let has_strings = written.types & STRING != 0;
         let found = Meaning::change(to.meaning.as_ref(), from.meaning.as_ref(), has_strings)
+            .or_else(|| Meaning::change(to.encoding.as_ref(), from.encoding.as_ref(), !has_strings))
             .or_else(|| {
-                Meaning::change(to.encoding.as_ref(), from.encoding.as_ref(), !has_strings)
+                let (to, from) = to.bits.zip(from.bits).filter(|(to, from)| to < from)?;
+                Some(Finding::new(
+                    "FIELD_RANGE_CHANGED",
+                    format!(
+                        "a reader of int{to} cuts off the large numbers of a writer of int{from}"
+                    ),
+                    "keep the type, and add a new field for the new one",
+                ))
             });
         if found.is_some() {
             return Ok(found);

@@ -118,6 +118,16 @@ impl Comparison {
             if let Some(read) = &read {
                 self.field(read, &written);
             }
+            if let Some(namesake) = reader.get_field_by_name(written.name())
+                && namesake.number() != written.number()
+                && let Some(found) = values::renumbered(
+                    &namesake,
+                    &written,
+                    describe(&namesake) == describe(&written),
+                )
+            {
+                self.add(&path(&namesake), found.rule, found.reason, &found.remedy);
+            }
             if is_required(&written) && !read.as_ref().is_some_and(is_required) {
                 self.add(
                     &path(&written),

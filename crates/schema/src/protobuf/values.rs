@@ -5,19 +5,20 @@ use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MapKey, Value};
 use super::repairs;
 use crate::compatibility::Finding;
 use crate::error::quote;
-use crate::meaning::Meaning;
+use crate::meaning::{Meaning, bytes_read_as_text};
 
 /// The two fields have one number, and types that read each other's bytes.
 pub(super) fn change(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<Finding> {
-    renumbered(reader, writer)
-        .or_else(|| match (reader.kind(), writer.kind()) {
-            (Kind::Enum(read), Kind::Enum(written)) => symbols(&read, &written),
-            (Kind::Message(read), Kind::Message(written)) if reader.is_map() && writer.is_map() => {
-                let mut entry = read.fields().zip(written.fields());
-                entry.find_map(|(read, written)| change(&read, &written))
-            }
-            _ => None,
-        })
+    let of_kinds = match (reader.kind(), writer.kind()) {
+        (Kind::Enum(read), Kind::Enum(written)) => symbols(&read, &written),
+        (Kind::Message(read), Kind::Message(written)) if reader.is_map() && writer.is_map() => {
+            let mut entry = read.fields().zip(written.fields());
+            entry.find_map(|(read, written)| change(&read, &written))
+        }
+        (Kind::String, Kind::Bytes) => Some(bytes_read_as_text()),
+        _ => None,
+    };
+    of_kinds
         .or_else(|| logical_type(reader, writer))
         .or_else(|| default(reader, writer))
 }
@@ -39,31 +40,52 @@ pub(super) fn holds(reader: &Kind, writer: &Kind) -> bool {
     (range(reader).zip(range(writer))).is_none_or(|(to, from)| to.0 <= from.0 && from.1 <= to.1)
 }
 
-/// A field can get a new name, but not that of another field.
-fn renumbered(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<Finding> {
-    let namesake = writer.parent_message().get_field_by_name(reader.name())?;
-    let (name, other) = (quote(repairs::name(reader)), quote(repairs::name(writer)));
-    (namesake.number() != writer.number()).then(|| {
-        Finding::new(
-            "FIELD_RENUMBERED",
-            format!("the reader's {name} gets the values of the writer's {other}"),
-            "keep the number of each field",
-        )
-    })
+/// The two fields have one name and two numbers, so the reader's is a new field. That is meant only if it has another
+/// type or one of the numbers is reserved, and it must not take the number of a third field.
+pub(super) fn renumbered(
+    reader: &FieldDescriptor,
+    writer: &FieldDescriptor,
+    has_same_type: bool,
+) -> Option<Finding> {
+    let reserves = |own: &FieldDescriptor, other: &FieldDescriptor| {
+        let message = own.parent_message();
+        (message.reserved_ranges()).any(|it| it.contains(&other.number()))
+    };
+    let name = quote(repairs::name(reader));
+    let reason = match writer.parent_message().get_field(reader.number()) {
+        Some(other) => {
+            let other = quote(repairs::name(&other));
+            format!("the reader's {name} gets the values of the writer's {other}")
+        }
+        None if has_same_type && !reserves(reader, writer) && !reserves(writer, reader) => {
+            let (read, written) = (reader.number(), writer.number());
+            format!(
+                "the reader looks for {name} in the field {read}, but the writer puts it into {written}"
+            )
+        }
+        None => return None,
+    };
+    let remedy = "keep the number of each field, give new fields new numbers, and reserve those of removed fields";
+    Some(Finding::new("FIELD_RENUMBERED", reason, remedy))
 }
 
 fn symbols(reader: &EnumDescriptor, writer: &EnumDescriptor) -> Option<Finding> {
+    let reserves =
+        |list: &EnumDescriptor, number| list.reserved_ranges().any(|it| it.contains(&number));
     reader.values().find_map(|read| {
-        let written = writer.get_value(read.number())?;
         let namesake = writer.get_value_by_name(read.name())?;
-        (namesake.number() != read.number()).then(|| {
-            let (read, written) = (quote(read.name()), quote(written.name()));
-            Finding::new(
-                "ENUM_RENUMBERED",
-                format!("the reader takes the writer's {written} for {read}"),
-                "keep the number of each value, and give new values new numbers",
-            )
-        })
+        let (to, from) = (read.number(), namesake.number());
+        if to == from {
+            return None;
+        }
+        let name = quote(read.name());
+        let reason = match writer.get_value(to) {
+            Some(written) => format!("the reader takes the writer's {} for {name}", quote(written.name())),
+            None if reserves(reader, from) || reserves(writer, to) => return None,
+            None => format!("{name} is {from} for the writer, but {to} for the reader"),
+        };
+        let remedy = "keep the number of each value, give new values new numbers, and reserve those of removed values";
+        Some(Finding::new("ENUM_RENUMBERED", reason, remedy))
     })
 }
 

@@ -30,7 +30,7 @@ fn try_answer(question: &Value) -> Result<Value, SchemaError> {
     let (reader, writer) = (parse("reader")?, parse("writer")?);
     let mut findings = check(Level::Backward, Policy::Strict, &reader, &[writer])?;
     // The other programs ask only whether a record can be read. `values.rs` tests these rules.
-    findings.retain(|it| !["LOGICAL_TYPE_CHANGED", "NUMBER_ROUNDED"].contains(&it.rule));
+    findings.retain(|it| !it.alters_values());
     let examples: Vec<_> = findings
         .iter()
         .filter_map(|it| it.example.as_deref())

@@ -40,6 +40,7 @@ fn avro_keeps_its_logical_types_and_digits() {
         "long" | long/timestamp-nanos | LOGICAL_TYPE_CHANGED R.a
         "string" | string/uuid |
         string/uuid | "bytes" |
+        "bytes" | ["null","string"] | BYTES_READ_AS_TEXT R.a
         long/io.debezium.time.Timestamp | long/io.debezium.time.MicroTimestamp | LOGICAL_TYPE_CHANGED R.a
         int/org.apache.kafka.connect.data.Date | int/date |
         int/date | ["null", int/date ] |
@@ -86,7 +87,14 @@ fn protobuf_keeps_its_ranges_numbers_and_defaults() {
         repeated string a = 1; | optional string a = 1; | FIELD_LABEL_CHANGED M.a
         optional int32 a = 1; optional int32 b = 2; | optional int32 b = 1; | FIELD_RENUMBERED M.b
         optional int32 a = 1; | optional int32 old = 1; optional string a = 2; |
-        enum E { A = 0; B = 1; } map<int32, E> a = 1; | enum E { A = 0; N = 1; B = 2; C = 3; } map<int32, E> a = 1; |
+        optional int32 a = 1; | optional int32 b = 1; optional int32 a = 2; | FIELD_RENUMBERED M.a
+        optional int32 a = 1; | optional int32 a = 2; | FIELD_RENUMBERED M.a
+        optional int32 a = 1; | reserved 1; optional int32 a = 2; |
+        reserved 1; optional int32 a = 2; | optional int32 a = 1; |
+        optional bytes a = 1; | optional string a = 1; | BYTES_READ_AS_TEXT M.a
+        enum E { A = 0; B = 1; } map<int32, E> a = 1; | enum E { A = 0; N = 1; B = 2; } map<int32, E> a = 1; | ENUM_RENUMBERED M.a
+        enum E { A = 0; B = 1; } optional E a = 1; | enum E { A = 0; N = 1; C = 2; } optional E a = 1; |
+        enum E { A = 0; B = 1; } optional E a = 1; | enum E { A = 0; B = 2; reserved 1; } optional E a = 1; |
         enum E { A = 0; B = 1; C = 2; } map<int32, E> a = 1; | enum E { A = 0; C = 1; } map<int32, E> a = 1; | ENUM_RENUMBERED M.a
         optional int32 a = 1 [default = 5]; | optional int64 a = 1 [default = 5]; |
         optional int32 a = 1 [default = 5]; | optional int32 a = 1; | FIELD_DEFAULT_CHANGED M.a
@@ -113,6 +121,8 @@ fn json_schema_keeps_its_formats_and_the_types_of_connect() {
         DAY | {"type":"string","format":"date-time"} | LOGICAL_TYPE_CHANGED $
         DAY | {"type":"string"} |
         {"type":"integer","format":"int32"} | {"type":"integer","format":"int64"} |
+        {"type":"integer","format":"int64"} | {"type":"integer","format":"int32"} | FIELD_RANGE_CHANGED $
+        {"type":"integer","connect.type":"int32"} | {"type":"integer","connect.type":"int16"} | FIELD_RANGE_CHANGED $
         {"type":"string","format":"uri"} | {"type":"string","format":"uri-reference"} |
         {"type":"string"} | {"type":"string","contentEncoding":"base64"} | LOGICAL_TYPE_CHANGED $
         MILLIS | MICROS | LOGICAL_TYPE_CHANGED $
