@@ -146,12 +146,14 @@ fn a_record_with_an_unreadable_delay_waits_for_an_operator() {
     let mut q = timed(
         false,
         &[
-            Some("7"),
+            Some("1000000000000"),
             Some("7.0"),
             Some("2030-01-01T00:00:00Z"),
             Some(""),
             None,
             seconds,
+            Some("3600000"),
+            Some("203001011200"),
         ],
     );
     assert_eq!(q.take("a", 9), "0-0#1");
@@ -159,7 +161,10 @@ fn a_record_with_an_unreadable_delay_waits_for_an_operator() {
     q.fail_over();
     q.at(1_000_000_000);
     assert_eq!(q.take("a", 9), "");
-    assert_eq!(Vec::from_iter(q.core.held().flatten()), [1, 2, 3, 4, 5]);
+    assert_eq!(
+        Vec::from_iter(q.core.held().flatten()),
+        [1, 2, 3, 4, 5, 6, 7]
+    );
 
     let mut named = Acknowledgements::default();
     named.add((2, 2), &[GAP], false).unwrap();
@@ -176,14 +181,14 @@ fn a_record_with_an_unreadable_delay_waits_for_an_operator() {
     };
     let told = q.step(Input::Configure(settings));
     assert!(
-        told.ends_with("letter 1-1 UnreadableDelay, letter 3-5 UnreadableDelay"),
+        told.ends_with("letter 1-1 UnreadableDelay, letter 3-7 UnreadableDelay"),
         "{told}"
     );
 }
 
 #[test]
 fn a_record_with_an_unreadable_delay_becomes_a_dead_letter() {
-    let mut q = timed(true, &[Some("soon"), Some("7")]);
+    let mut q = timed(true, &[Some("soon"), Some("0")]);
     let letter = "letter 0-0 UnreadableDelay";
     assert_eq!(
         q.take("a", 9),

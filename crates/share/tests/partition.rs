@@ -262,9 +262,11 @@ fn a_record_waits_for_its_header_and_for_the_delay_of_its_topic() {
         }
     });
     let mut builder = BatchBuilder::new(Codec::None);
-    for (timestamp, at) in [(0, "900"), (0, "0"), (300, "50")] {
-        let headers = [Header::new("at", Some(Bytes::from(at)))];
-        builder.append(TimestampMs(timestamp), None, None, &headers);
+    q.jump_ms = 2_000_000_000_000;
+    for (timestamp, at) in [(0, 900), (0, 0), (300, 50)] {
+        let at = Bytes::from((q.jump_ms + at).to_string());
+        let headers = [Header::new("at", Some(at))];
+        builder.append(TimestampMs(q.jump_ms + timestamp), None, None, &headers);
     }
     q.log = vec![builder.build()];
     assert_eq!(q.take("a", 9), "");

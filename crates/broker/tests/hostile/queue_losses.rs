@@ -155,10 +155,10 @@ fn a_task_with_an_unreadable_delay_does_not_run() {
         .set_for_group("ottla.share.not.before.header", "at");
     let mut worker = story.worker(2);
     for (at, offsets) in [
-        ("5", &[0][..]),
+        ("0", &[0][..]),
         ("tomorrow", &[]),
         ("1.5", &[]),
-        ("6", &[3]),
+        ("0", &[3]),
     ] {
         story.send(1, Some(at));
         assert_eq!(worker.fetch(&mut story.cluster, 1, None).offsets, offsets);

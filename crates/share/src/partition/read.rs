@@ -13,8 +13,9 @@ const INSPECTED_MAX: usize = 20_000;
 
 /// The time of a record whose delay cannot be read.
 pub const NEVER: Wall = Wall(i64::MAX);
-/// As milliseconds, these numbers are times before 1974. Their writers have meant seconds.
-const SECONDS: Range<i64> = 1_000_000_000..100_000_000_000;
+/// As milliseconds, these numbers are times before September 2001. Their writers have meant seconds, a duration or the
+/// digits of a date. Zero means "at once".
+const NO_TIMES: Range<i64> = 1..1_000_000_000_000;
 
 /// All batches that the log has from `from` to the end of the last one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -241,7 +242,7 @@ fn stated_time(view: &RecordView<'_>, rules: &Rules) -> Wall {
         return Wall(i64::MIN);
     };
     let ms = value.and_then(|it| str::from_utf8(it).ok()?.parse::<i64>().ok());
-    ms.filter(|it| !SECONDS.contains(it)).map_or(NEVER, Wall)
+    ms.filter(|it| !NO_TIMES.contains(it)).map_or(NEVER, Wall)
 }
 
 /// FNV-1a.
