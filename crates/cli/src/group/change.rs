@@ -12,7 +12,7 @@ use admin::group::change::{
 };
 use admin::group::lag::uncommitted;
 use admin::group::share::SHARE;
-use admin::group::show::committed;
+use admin::group::show::{committed, share_offsets};
 use admin::output::{self, Output, command, counted, lines, rows, tell};
 use admin::range::Point;
 use anyhow::Result;
@@ -190,6 +190,19 @@ fn succeeded<R>(
     rows
 }
 
+/// The tasks that a share group leaves behind. A new group of its name skips them by default.
+async fn unfinished(admin: &mut Admin<TokioEnv>, group: &Str) -> String {
+    let offsets = share_offsets(admin, group).await.ok();
+    let count = offsets.and_then(|all| {
+        let started = all.values().filter(|it| it.start.is_some());
+        started.map(|it| it.lag).sum::<Option<i64>>()
+    });
+    match count {
+        Some(count) => counted(count, "unfinished record"),
+        None => "an unknown number of unfinished records".to_owned(),
+    }
+}
+
 /// With `wants_share`, groups of other types are refused.
 pub(super) async fn delete(
     admin: &mut Admin<TokioEnv>,
@@ -209,8 +222,12 @@ pub(super) async fn delete(
                     tally.failed(&failure);
                     continue;
                 }
+                let tasks = match group.group_type == SHARE {
+                    true => format!(", {}", unfinished(admin, &id).await),
+                    false => String::new(),
+                };
                 plan.push_str(&lines!(
-                    "  {id}: {}, {}\n",
+                    "  {id}: {}, {}{tasks}\n",
                     group.state,
                     counted(group.members.len(), "member")
                 ));

@@ -12,7 +12,7 @@ use admin::group::share::{
     DELAYED, RecordsGivenUp, RecordsInFlight, SHARE, given_up, in_flight, rows_of, unread,
 };
 use admin::group::show::Member;
-use admin::output::{self, Output, command, lines, rows, table, tell};
+use admin::output::{self, Output, command, lines, printable, rows, table, tell};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::group::admin::GroupDescription;
@@ -236,7 +236,7 @@ async fn describe_one(
 fn text(group: &DescribedShareGroup, output: Output) -> String {
     let mut text = lines!(
         "group:    {}\nstate:    {}\nmembers:  {}\nlag:      {}\n",
-        group.group,
+        printable(&group.group),
         group.state,
         group.members.len(),
         group.lag

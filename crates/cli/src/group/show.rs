@@ -4,7 +4,7 @@ use admin::completion;
 use admin::exit::{Exit, Failure, Tally};
 use admin::group::share::{SHARE, given_up_text};
 use admin::group::show::{DescribedGroup, describe_one, uncommitted};
-use admin::output::{self, Output, command, lines, table, tell};
+use admin::output::{self, Output, command, lines, printable, table, tell};
 use admin::topic::nearest;
 use anyhow::Result;
 use clap::Args;
@@ -89,7 +89,7 @@ async fn did_you_mean(admin: &mut Admin<TokioEnv>, id: &str) -> Option<String> {
 fn text(group: &DescribedGroup, output: Output) -> String {
     let mut text = lines!(
         "group:        {}\ntype:         {}\nstate:        {}\n",
-        group.group,
+        printable(&group.group),
         group.group_type,
         group.state
     );

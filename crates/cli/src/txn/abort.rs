@@ -3,7 +3,7 @@
 use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure, Tally};
-use admin::output::{self, Output, rows, table, tell};
+use admin::output::{self, Output, lines, rows, table, tell};
 use admin::txn::producers::Search;
 use admin::txn::show::described;
 use anyhow::Result;
@@ -65,7 +65,7 @@ pub(super) async fn abort(
         if *txn.state == *"Ongoing" {
             rows.extend(txn.partitions.iter().map(|at| row(at, txn.producer_id.0)));
         }
-        format!("The producer of {id} will be fenced, and its transaction aborted")
+        lines!("The producer of {id} will be fenced, and its transaction aborted")
     } else {
         let verdict = args.search.run(admin).await?;
         verdict.doubt.iter().for_each(|it| tally.failed(it));

@@ -47,6 +47,24 @@ fn an_expired_task_is_shown_and_runs_again_from_its_dead_letter() {
 }
 
 #[test]
+fn the_deletion_of_a_group_shows_its_unfinished_tasks() {
+    let node = small_node();
+    ask(&node, "topic create tasks -p 1").expect(0);
+    ask(
+        &node,
+        "group share seek workers --to start --topic tasks --yes",
+    )
+    .expect(0);
+    produce(
+        &node,
+        "tasks",
+        [json!({"value": "a"}), json!({"value": "b"})],
+    );
+    let plan = ask(&node, "group share delete workers").stderr;
+    assert!(plan.contains("0 members, 2 unfinished records"), "{plan}");
+}
+
+#[test]
 fn a_task_with_an_unreadable_delay_runs_when_it_is_released() {
     let node = small_node();
     let run = |words: &str| ask(&node, words).expect(0);
