@@ -107,6 +107,16 @@ fn a_journal_with_parity_after_a_kill() {
 }
 
 #[test]
+fn a_node_with_a_list_of_its_logs_after_a_kill() {
+    opens_whole("known-logs/one-killed");
+}
+
+#[test]
+fn a_cluster_with_committed_ends_after_a_clean_stop() {
+    opens_whole("known-logs/three-stopped");
+}
+
+#[test]
 fn a_link_opens_after_a_kill() {
     opens_whole("links-1/one-killed");
 }
