@@ -10,18 +10,36 @@ pub(super) struct Listing {
     root: &'static str,
     entry: &'static str,
     key: &'static str,
+    /// It names the next page.
+    next: &'static str,
+    /// What the request has got from that element of the page before.
+    token: Option<String>,
 }
 
 impl Listing {
     /// `None` if `url` asks for no listing.
     pub fn of(url: &Url) -> Option<Listing> {
         url.query_pairs().find_map(|(name, value)| {
-            let (root, entry, key) = match (&*name, &*value) {
-                ("list-type", "2") => ("ListBucketResult", "Contents", "Key"),
-                ("comp", "list") => ("EnumerationResults", "Blob", "Name"),
+            let ((root, entry, key), (next, parameter)) = match (&*name, &*value) {
+                ("list-type", "2") => (
+                    ("ListBucketResult", "Contents", "Key"),
+                    ("NextContinuationToken", "continuation-token"),
+                ),
+                ("comp", "list") => (
+                    ("EnumerationResults", "Blob", "Name"),
+                    ("NextMarker", "marker"),
+                ),
                 _ => return None,
             };
-            Some(Listing { root, entry, key })
+            let token = url.query_pairs().find(|it| it.0 == parameter);
+            let token = token.map(|it| it.1.into_owned());
+            Some(Listing {
+                root,
+                entry,
+                key,
+                next,
+                token,
+            })
         })
     }
 
@@ -31,8 +49,14 @@ impl Listing {
         if !body.contains(&format!("</{}>", self.root)) {
             return Err("it is not a whole listing");
         }
-        let has_token = element(body, "NextContinuationToken").is_some_and(|it| !it.is_empty());
-        match has_token || element(body, "IsTruncated").is_none_or(|it| it == "false") {
+        let next = element(body, self.next).filter(|it| !it.is_empty());
+        // A cache that ignores the query sends the first page for ever.
+        if let Some(Ok(next)) = next.map(quick_xml::escape::unescape)
+            && self.token.as_deref() == Some(&*next)
+        {
+            return Err("a page of the listing names itself as the next one");
+        }
+        match next.is_some() || element(body, "IsTruncated").is_none_or(|it| it == "false") {
             true => Ok(()),
             false => Err(
                 "the listing is truncated and has no continuation token; the service must support ListObjectsV2",

@@ -154,3 +154,18 @@ async fn odd_keys_are_left_out_of_a_listing() {
         assert_eq!(page.next.as_deref(), Some("more"));
     }
 }
+
+#[tokio::test]
+async fn a_listing_that_repeats_its_page_is_refused() {
+    let amazon = "<ListBucketResult><IsTruncated>true</IsTruncated>\
+                  <NextContinuationToken>a&amp;b=</NextContinuationToken></ListBucketResult>";
+    let azure =
+        "<EnumerationResults><Blobs></Blobs><NextMarker>a&amp;b=</NextMarker></EnumerationResults>";
+    for (url, body) in URLS.into_iter().zip([amazon, amazon, azure]) {
+        let server = Server::start(move |_| bare(200, body));
+        let store = server.store(url, &[]);
+        let next = store.list("", None).await.unwrap().next;
+        let error = store.list("", next.as_deref()).await.unwrap_err();
+        assert!(error.message.contains("names itself"), "{url}: {error}");
+    }
+}
