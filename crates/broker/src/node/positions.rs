@@ -63,8 +63,11 @@ pub(super) async fn upload_often<E: Env>(context: Arc<Context<E>>, bucket: Arc<B
         };
         drop(image);
         let mut groups = groups(&context).await;
-        rests_until = began.after_ms(clock.mono().since(began).as_millis() as i64 * REST_TIMES);
         let sizes = std::mem::take(&mut groups.sizes);
+        rests_until = began.after_ms(rest_ms(
+            clock.mono().since(began).as_millis() as i64,
+            &sizes,
+        ));
         if is_due {
             last = began;
         } else {
@@ -82,6 +85,13 @@ pub(super) async fn upload_often<E: Env>(context: Arc<Context<E>>, bucket: Arc<B
             rests_until = rests_until.max(clock.mono().after_ms(RETRY_MS));
         }
     }
+}
+
+/// The pause after a search that has found groups of these `sizes`. A search also takes long if it waits for a
+/// disk or a busy machine. So the pause is at most 1 ms for each group and position.
+fn rest_ms(search_ms: i64, sizes: &BTreeMap<Str, usize>) -> i64 {
+    let found = sizes.len() + sizes.values().sum::<usize>();
+    (search_ms * REST_TIMES).min(found as i64)
 }
 
 /// For a node that stops.
@@ -203,4 +213,16 @@ async fn far_ends<E: Env>(context: &Context<E>) -> Vec<(TopicPartition, NextOffs
         Some((id, log.latest.filter(|it| it.0 - uploaded >= GAP / 10)?))
     };
     replicas.into_iter().filter_map(far_end).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_many_positions_delay_the_search_for_new_groups() {
+        let sizes = |count| BTreeMap::from([(Str::from("billing"), count)]);
+        assert!(rest_ms(1_000, &sizes(12)) < CHECK_MS);
+        assert_eq!(rest_ms(200, &sizes(100_000)), 20_000);
+    }
 }
