@@ -228,7 +228,8 @@ async fn commit(
             "{store} has lost the marker of this command; if the command stood still for a while, `ottla backup \
              prune` has taken it for killed"
         );
-        let failure = Failure::new(Exit::Failed, what).next("run it again");
+        let next = "run it again; if that fails too, the store does not keep what it acknowledges: check its endpoint";
+        let failure = Failure::new(Exit::Failed, what).next(next);
         ensure!(run.has_marker(store).await?, failure);
         Ok(())
     };

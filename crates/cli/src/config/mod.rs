@@ -356,7 +356,7 @@ fn tell_reset(topic: &str, setting: &Setting) {
 }
 
 pub(crate) const DISKLESS: &str = "diskless.enable";
-pub(crate) const LONE_POINTERS: &str = "so one disk has the only pointers to their newest records, and its loss loses them although they are in the bucket";
+pub(crate) const LONE_POINTERS: &str = "so one disk has the only pointers to their newest records, and after its loss only a restore of the whole cluster brings them back";
 
 /// Warns of new settings that do not suit the topic's number of replicas.
 pub(crate) fn warn_of_replicas<'a>(
