@@ -205,6 +205,39 @@ fn a_new_topic_and_a_new_group_do_not_wait_for_the_next_interval() {
 }
 
 #[test]
+fn the_first_chunk_of_a_tiered_topic_does_not_wait_for_the_next_interval() {
+    let mut site = Site::new();
+    site.sh(
+        "ottla config set --all-brokers ottla.objects.snapshot.interval.ms=3600000
+        ottla topic create first -c remote.storage.enable=true
+        ottla objects flush
+        ottla topic create young -p 1 -c remote.storage.enable=true -c segment.ms=500
+        seq 3 | ottla produce young",
+    );
+    site.await_bucket("young", 3, 0);
+    site.lose_disks(&[]);
+    assert_eq!(site.sh("ottla consume young -o :end"), "1\n2\n3\n");
+}
+
+#[test]
+fn the_id_of_a_schema_that_the_bucket_lacks_goes_to_no_other_schema() {
+    let mut site = Site::new();
+    site.sh(r#"ottla topic create clicks -p 1 -c diskless.enable=true
+        echo '"string"' > a.avsc; echo '"long"' > b.avsc
+        ottla schema register a a.avsc
+        ottla objects flush
+        cp -r ${URL#file://}/*/copies ${URL#file://}/../copies
+        ottla schema register clicks-value b.avsc
+        echo 7 | ottla produce clicks --schema clicks-value"#);
+    site.await_bucket("clicks", 1, 0);
+    site.node.kill();
+    site.sh("cd ${URL#file://}; rm -r */copies; mv ../copies ottla-*/");
+    site.lose_disks(&[]);
+    let added = site.sh(r#"echo '"int"' > c.avsc; ottla schema register c c.avsc --output json"#);
+    assert!(added.contains("100002"), "{added}");
+}
+
+#[test]
 fn retention_waits_for_the_operator() {
     let mut site = Site::new();
     site.sh(

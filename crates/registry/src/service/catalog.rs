@@ -95,6 +95,13 @@ impl Catalog {
         is_retired || self.state.schema(id).is_some()
     }
 
+    /// The record that reserves the next `count` ids for imports. `None` if there are not so many.
+    #[must_use]
+    pub fn reserve(&self, count: i32) -> Option<Entry> {
+        let last = self.state.highest_id().checked_add(count)?;
+        Some(Change::retire(last, ANY_SCHEMA).entry())
+    }
+
     /// The keys and values for these ids, for the subjects of these topics, and for all that they refer to.
     #[must_use]
     pub fn excerpt(&self, ids: &BTreeSet<SchemaId>, topics: &[&str]) -> Vec<(String, String)> {

@@ -24,6 +24,8 @@ const CHECK_MS: i64 = 1_000;
 const SCHEMAS_CHECK_MS: i64 = 200;
 /// While a large registry keeps changing, its uploads take at most one in so many seconds.
 const REST_TIMES: i64 = 10;
+/// A slow store is no reason to hold a small registry back. So a rest lasts at most 1 ms for so many bytes.
+const REST_BYTES_PER_MS: usize = 1_000;
 
 pub(super) struct Copies<'a, E: Env> {
     uploader: &'a Uploader<'a, E>,
@@ -61,26 +63,29 @@ impl<'a, E: Env> Copies<'a, E> {
         }
     }
 
-    /// Does nothing for a while after an upload that has taken long.
+    /// Does nothing for a while after a large upload that has taken long, and after a slow failure.
     pub async fn upload_unless_resting(&self) {
         let clock = self.uploader.env.clock();
         let began = clock.mono();
         if !(self.uploaded.try_lock()).is_ok_and(|it| it.rests_until <= began) {
             return;
         }
-        self.upload_changes().await;
+        let bytes = self.upload_changes().await;
         let (now, image) = (clock.mono(), self.image());
         let rest_ms = (now.since(began).as_millis() as i64 - SCHEMAS_CHECK_MS).max(0) * REST_TIMES;
+        let rest_ms = bytes.map_or(rest_ms, |it| rest_ms.min((it / REST_BYTES_PER_MS) as i64));
         let rest_ms = rest_ms.min(image.broker_config().objects.snapshot_interval_ms);
         self.uploaded.lock().await.rests_until = now.after_ms(rest_ms);
     }
 
-    /// The meter shows a failure, and the next call tries again.
-    pub async fn upload_changes(&self) {
+    /// Returns the size of the uploaded schemas, or `None` after a failure. The meter shows that, and the next call
+    /// tries again.
+    pub async fn upload_changes(&self) -> Option<usize> {
         let (mut uploaded, image) = (self.uploaded.lock().await, self.image());
         if image.spaces().is_none() || image.doubt().is_some_and(Doubt::hides_history) {
-            return;
+            return Some(0);
         }
+        let mut bytes = Some(0);
         let clock = self.uploader.env.clock();
         let (defaults, now) = (defaults_of(&image), clock.mono());
         if is_due(&uploaded.defaults, &defaults, now) {
@@ -90,19 +95,23 @@ impl<'a, E: Env> Copies<'a, E> {
                 .await
             {
                 uploaded.defaults = Some((defaults, now));
+            } else {
+                bytes = None;
             }
         }
         if let Some(topic) = image.topic(names::SCHEMAS_TOPIC)
             && let Some((led, offsets)) = self.uploader.stable_offsets(topic.id_of(0)).await
             && !offsets.is_empty()
             && is_due(&uploaded.schemas, &(led, offsets.end), now)
-            && let Ok(log) = self.read_log(led, offsets.clone()).await
-            && self
-                .put(Subject::Schemas(topic.id), offsets.end.0, log)
-                .await
         {
+            let log = self.read_log(led, offsets.clone()).await.ok()?;
+            bytes = bytes.and(Some(log.len()));
+            if !(self.put(Subject::Schemas(topic.id), offsets.end.0, log)).await {
+                return None;
+            }
             uploaded.schemas = Some(((led, offsets.end), now));
         }
+        bytes
     }
 
     async fn read_log(&self, led: Led, mut offsets: Range<Offset>) -> Result<Bytes, Failure> {

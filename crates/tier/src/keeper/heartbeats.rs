@@ -13,6 +13,7 @@
 //!
 //! A cluster in doubt keeps leaving heartbeats, because its neighbour must stop deleting, too.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -59,11 +60,11 @@ impl<E: Env> Keeper<E> {
         let (mut warning, mut reminder) = (<Reminder>::default(), <Reminder>::default());
         let (mut last, mut heir_warning) = (None, <Reminder>::default());
         loop {
-            let image = self.await_round(last).await;
+            let image = self.await_round(last.as_ref()).await;
             let (began, result) = (self.env.clock().mono(), self.round().await);
             let interval_ms = image.broker_config().objects.snapshot_interval_ms;
             match result {
-                Ok(()) => last = Some((began, occasion(&image))),
+                Ok(()) => last = Some(Round::of(&image, began)),
                 Err(stop) => {
                     if let Stop::Failed(error) = stop
                         && warning.rings(self.env.clock().mono())
@@ -92,11 +93,11 @@ impl<E: Env> Keeper<E> {
     }
 
     /// Waits until this node is the active controller, and a round is due after the `last` one.
-    async fn await_round(&self, last: Option<(Mono, Occasion)>) -> Arc<Image> {
+    async fn await_round(&self, last: Option<&Round>) -> Arc<Image> {
         loop {
             let mut wait_ms = CHECK_MS;
             if let Some(image) = self.image() {
-                let Some((began, _)) = last.filter(|it| it.1 == occasion(&image)) else {
+                let Some(Round { began, .. }) = last.filter(|it| it.covers(&image)) else {
                     return image;
                 };
                 let due = began.after_ms(image.broker_config().objects.snapshot_interval_ms);
@@ -291,6 +292,38 @@ impl<E: Env> Keeper<E> {
         sometimes!(Rare: "a claim ends a doubt");
         tracing::info!(target: LOGGER, "no other cluster uses the folder {}: sweeps go on", key::folder_of(space));
         Ok(())
+    }
+}
+
+/// A round that has succeeded.
+struct Round {
+    began: Mono,
+    occasion: Occasion,
+    /// How many partitions each tiered topic has in its snapshot, at least.
+    tiered: BTreeMap<Uuid, usize>,
+}
+
+impl Round {
+    fn of(image: &Image, began: Mono) -> Round {
+        let tiered = image.topics().filter(|it| it.config.tiering.is_some());
+        Round {
+            began,
+            occasion: occasion(image),
+            tiered: tiered.map(|it| (it.id, it.partitions.len())).collect(),
+        }
+    }
+
+    /// Whether its snapshot gives a place to all that the bucket can have. A new tiered partition counts from its
+    /// first chunk on, so that the creation of many topics causes no snapshots.
+    fn covers(&self, image: &Image) -> bool {
+        let mut tiered = image.topics().filter(|it| it.config.tiering.is_some());
+        self.occasion == occasion(image)
+            && tiered.all(|topic| {
+                let known = self.tiered.get(&topic.id).copied().unwrap_or(0);
+                let mut heads = (known..topic.partitions.len())
+                    .filter_map(|index| image.head(topic.id_of(index as i32)));
+                heads.all(|it| it.manifest.is_none())
+            })
     }
 }
 

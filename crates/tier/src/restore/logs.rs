@@ -97,10 +97,10 @@ impl<'a> Logs<'a> {
         })
     }
 
-    /// Whether the bucket has a copy of the registry's topic.
+    /// The log of the registry's topic, if the bucket has a copy.
     #[must_use]
-    pub fn has_schemas(&self) -> bool {
-        self.schemas.is_some()
+    pub fn schemas(&self) -> Option<&Bytes> {
+        self.schemas.as_ref().map(|it| &it.1)
     }
 
     /// Passes the log of a partition to `take`. `registration` is that of the new cluster.

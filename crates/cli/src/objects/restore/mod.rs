@@ -2,6 +2,7 @@
 
 mod directory;
 mod partitions;
+mod schema_ids;
 mod unproven;
 
 use std::collections::BTreeMap;
@@ -167,6 +168,7 @@ async fn restore<'a>(
         chunks,
         unproven: Files::new(log_dir),
         problems,
+        now: env.clock().wall(),
     };
     // The node's own settings count for the retention of a topic.
     let (as_served, mut rows) = (on_node(image.clone()), Vec::new());
@@ -174,7 +176,7 @@ async fn restore<'a>(
         let content = (partitions.restore(&as_served, topic).await).map_err(stopped)?;
         let suspended = match args.apply_retention {
             true => Vec::new(),
-            false => lift_limits(&mut image, topic, &content.partitions, env.clock().wall())?,
+            false => lift_limits(&mut image, topic, &content.partitions, partitions.now)?,
         };
         rows.push(Restored {
             topic: topic.name.to_string(),
@@ -205,7 +207,7 @@ async fn restore<'a>(
         problems: partitions.problems,
         unproven: partitions.unproven,
         defaults,
-        has_schemas: partitions.logs.has_schemas(),
+        has_schemas: partitions.logs.schemas().is_some(),
     })
 }
 
@@ -221,7 +223,7 @@ impl Restoration<'_> {
             Some(_) if self.has_schemas => tell!("the schemas of the registry come back"),
             Some(topic) if topic.config.tiering.is_none() => tell!(
                 "warning: the bucket has no schemas, so records with their ids cannot be decoded\n\
-                 next: restore {SCHEMAS_TOPIC} from a backup before anybody registers a schema, which would get such an id"
+                 next: restore {SCHEMAS_TOPIC} from a backup"
             ),
             _ => {}
         }

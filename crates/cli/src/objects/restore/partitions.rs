@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use metadata::names::SCHEMAS_TOPIC;
 use metadata::{Image, TopicImage};
 use records::BatchHeader;
 use storage::producer_snapshot;
@@ -14,6 +15,7 @@ use tier::restore::retention::Stock;
 use types::{TopicPartition, Wall};
 
 use super::directory::LogWriter;
+use super::schema_ids;
 use super::unproven::Files;
 use crate::objects::verify::Problem;
 
@@ -50,6 +52,7 @@ pub(super) struct Partitions<'a> {
     pub chunks: BTreeMap<TopicPartition, Vec<Extent>>,
     pub unproven: Files<'a>,
     pub problems: Vec<Problem>,
+    pub now: Wall,
 }
 
 impl Partitions<'_> {
@@ -65,7 +68,7 @@ impl Partitions<'_> {
                 stock.add(chunk.newest, chunk.bytes);
             }
             let (mut writer, mut tail) = (None, Content::default());
-            let mut oldest = None::<i64>;
+            let (mut oldest, mut last) = (None::<i64>, None);
             let take = |item| -> Result<(), Stop> {
                 match item {
                     Item::Start(start, rows) => {
@@ -78,6 +81,7 @@ impl Partitions<'_> {
                     }
                     Item::Batch(batch) => {
                         let header = batch.header();
+                        last = Some(*header);
                         if header.records_count > 0 {
                             let start = head.map_or(0, |it| it.start.0);
                             let offsets = offsets_from(header, start);
@@ -99,6 +103,14 @@ impl Partitions<'_> {
                 Ok(())
             };
             self.logs.read(id, registration, take).await?;
+            // A link writes the log of its copy.
+            if topic.name == SCHEMAS_TOPIC
+                && registration.copy().is_none()
+                && let (Some(writer), Some(last)) = (&mut writer, &last)
+                && let Some(batch) = schema_ids::reservation(&self.logs, last, self.now)
+            {
+                writer.append(&batch)?;
+            }
             writer.map(LogWriter::finish).transpose()?;
             if let Some(oldest) = oldest {
                 stock.add(Wall(oldest), tail.bytes);

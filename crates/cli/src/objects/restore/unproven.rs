@@ -14,7 +14,7 @@ use tier::restore::Unproven;
 use super::directory::sync;
 
 /// A node has accepted each of these batches within its own limit.
-const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Each has its own file, because each needs another decision.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
