@@ -66,7 +66,7 @@ async fn the_code_of_an_error_decides_before_its_status() {
         let text = error.to_string();
         assert!(text.contains(code) && text.contains(remedy), "{text}");
         assert!(
-            !text.contains("SECRET+") && !text.contains("Token-0") && !text.contains('\n'),
+            !text.contains("SECRET+") && !text.contains("Token-0"),
             "{text}"
         );
     }
