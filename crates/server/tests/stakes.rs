@@ -215,6 +215,7 @@ fn a_transaction_that_the_user_may_not_see_does_not_hang() {
         &Node::start_with(with_acls),
         r"ottla topic create t -p 1; begin live
         says 0 '' ottla txn hanging --older-than 0s
+        ottla txn abort live --dry-run --output json | grep 'records_max.: 1,'
         ottla acl create bob write transactional-id:live
         says 5 '1 open transaction may be live or hanging' ottla txn hanging --older-than 0s
         says 5 'nothing to abort' ottla txn abort --hanging --older-than 0s --yes

@@ -1,14 +1,17 @@
 //! `ottla txn abort`
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Output, lines, rows, table, tell};
+use admin::range::ends_of_each;
 use admin::txn::producers::Search;
 use admin::txn::show::described;
 use anyhow::Result;
 use clap::Args;
-use client::{Admin, TopicPartition};
+use client::{Admin, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
 
 /// Abort the open transaction of an id and fence its producer, or abort hanging transactions.
@@ -41,6 +44,8 @@ rows! {
         partition: i32 => "PARTITION",
         /// The producer id.
         producer: i64 => "PRODUCER",
+        /// The most records that the abort can discard: all from the transaction's first one on. Absent if the partition does not tell.
+        records_max: Option<i64> => "RECORDS-AT-MOST",
         /// Whether this is only a plan.
         dry_run: bool,
     }
@@ -52,27 +57,34 @@ pub(super) async fn abort(
     output: Output,
     deadline: &Deadline,
 ) -> Result<Exit> {
-    let row = |at: &TopicPartition, producer| Aborted {
-        topic: at.topic.to_string(),
-        partition: at.partition,
-        producer,
-        dry_run: args.consent.dry_run,
-    };
-    let (mut rows, mut hanging) = (Vec::new(), Vec::new());
+    let (mut open, mut hanging) = (Vec::new(), Vec::new());
     let mut tally = Tally::default();
     let what = if let Some(id) = &args.id {
         let txn = described(admin, id).await?;
         if *txn.state == *"Ongoing" {
-            rows.extend(txn.partitions.iter().map(|at| row(at, txn.producer_id.0)));
+            open.extend(
+                txn.partitions
+                    .iter()
+                    .map(|at| (at.clone(), txn.producer_id.0)),
+            );
         }
         lines!("The producer of {id} will be fenced, and its transaction aborted")
     } else {
         let verdict = args.search.run(admin).await?;
         verdict.doubt.iter().for_each(|it| tally.failed(it));
         hanging = verdict.hanging;
-        rows.extend(hanging.iter().map(|(at, it)| row(at, it.producer_id)));
+        open.extend(hanging.iter().map(|(at, it)| (at.clone(), it.producer_id)));
         "These hanging transactions will be aborted".to_owned()
     };
+    let counts = records_at_most(admin, &open).await;
+    let row = |at: &TopicPartition, producer| Aborted {
+        topic: at.topic.to_string(),
+        partition: at.partition,
+        producer,
+        records_max: counts.get(&(at.clone(), producer)).copied(),
+        dry_run: args.consent.dry_run,
+    };
+    let mut rows = Vec::from_iter(open.iter().map(|(at, producer)| row(at, *producer)));
     if rows.is_empty() {
         tell!("there is nothing to abort");
     }
@@ -98,4 +110,24 @@ pub(super) async fn abort(
     }
     args.consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
+}
+
+/// For each of these partitions and producers, the records from the start of the open transaction on.
+async fn records_at_most(
+    admin: &mut Admin<TokioEnv>,
+    open: &[(TopicPartition, i64)],
+) -> BTreeMap<(TopicPartition, i64), i64> {
+    let partitions = BTreeSet::from_iter(open.iter().map(|it| it.0.clone()));
+    let partitions = Vec::from_iter(partitions);
+    let producers = admin.describe_producers(partitions.clone()).await;
+    let ends = ends_of_each(admin, &partitions, Isolation::ReadUncommitted).await;
+    let count = |(at, id): &(TopicPartition, i64)| {
+        let mut producers = producers.get(at)?.as_ref().ok()?.iter();
+        let first = producers.find(|it| it.producer_id == *id);
+        let first = first.map(|it| it.current_txn_start_offset);
+        let ends = ends.found.get(at)?;
+        let count = first.filter(|it| *it >= 0).map_or(0, |it| ends.lag(it));
+        Some(((at.clone(), *id), count))
+    };
+    open.iter().filter_map(count).collect()
 }
