@@ -3,6 +3,7 @@
 //! | Program | Work |
 //! |---|---|
 //! | writers | write to `input` and to the compacted `table`, with and without idempotence |
+//! | scripts | write one record each to `input`, with a new producer, on both sides while the target forwards |
 //! | a teller | writes to `ledger` in slow transactions, and aborts some |
 //! | the group `copier` | copies `input` to `output`, exactly once |
 //! | the group `audit` | reads `input`; its member at the target starts before that at the source stops |
@@ -32,6 +33,10 @@ pub(crate) fn start(user: &User) {
         spawner.spawn("writer", write(user.clone(), id));
     }
     spawner.spawn("teller", tell(user.clone()));
+    if user.plan.has_scripts {
+        user.board.lock().writers += 1;
+        spawner.spawn("scripts", run_scripts(user.clone()));
+    }
     if matches!(user.plan.ending, Ending::Promotion | Ending::Failover) {
         for side in [Side::Source, Side::Target] {
             spawner.spawn("copier", copy(user.clone(), side));
@@ -118,6 +123,27 @@ async fn write(user: User, id: u64) {
                 Ok(it) => user.board.lock().sent[value].offset = it.offset.map(|it| it.0),
                 Err(_) => open = None,
             }
+        }
+    }
+    user.board.lock().writers -= 1;
+}
+
+/// Each new producer begins with sequence 0. So if two have the same id, the source takes the record of the second one
+/// for a retry. The scripts at the target come first, and use up more ids than the source has given out.
+async fn run_scripts(user: User) {
+    user.until(|it| it.stage >= Stage::Forwarding).await;
+    for (side, count) in [(Side::Target, 16), (Side::Source, 4)] {
+        let scripts = (0..count).map(async |_| {
+            let producer = user.client(side).producer().expect("the options are valid");
+            let (value, record) = user.record(side, TopicPartition::new(INPUT, 0), 0, true);
+            if let Ok(delivery) = producer.send(record).await
+                && let Ok(delivered) = delivery.await
+            {
+                user.board.lock().sent[value].offset = delivered.offset.map(|it| it.0);
+            }
+        });
+        if user.stage() == Stage::Forwarding {
+            futures_util::future::join_all(Vec::from_iter(scripts)).await;
         }
     }
     user.board.lock().writers -= 1;

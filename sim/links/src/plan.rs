@@ -29,6 +29,8 @@ pub struct Plan {
     pub spares_source: bool,
     /// The source loses its records by going back to a snapshot, so it uses its leader epochs again.
     pub is_restored: bool,
+    /// Many short-lived producers write on both sides while the target forwards.
+    pub has_scripts: bool,
 }
 
 impl Plan {
@@ -42,6 +44,7 @@ impl Plan {
             8 => Ending::Loss,
             _ => Ending::Deletion,
         };
+        let has_scripts = seed % 10 == 3;
         Plan {
             seed,
             ending,
@@ -52,10 +55,12 @@ impl Plan {
             },
             target_nodes: if one_in(3) { 1 } else { 3 },
             is_like_kafka: one_in(2),
-            forwards: !one_in(3) && matches!(ending, Ending::Promotion | Ending::Failover),
+            forwards: (!one_in(3) || has_scripts)
+                && matches!(ending, Ending::Promotion | Ending::Failover),
             has_stragglers: one_in(2),
             spares_source: one_in(4),
             is_restored: one_in(2) && ending == Ending::Loss,
+            has_scripts,
         }
     }
 }

@@ -13,15 +13,18 @@ fn assert_found(bug: &str, invariant: &str, first: u64) {
     let mut found = (first..)
         .step_by(10)
         .take(60)
-        .filter_map(|seed| check(seed).err());
-    let found = found.find(|it| it.invariant == invariant);
-    println!("{}", found.unwrap_or_else(|| panic!("no seed finds {bug}")));
+        .filter_map(|seed| check(seed).err())
+        .inspect(|it| println!("{it}"));
+    assert!(
+        found.any(|it| it.invariant == invariant),
+        "no seed finds {bug}"
+    );
 }
 
 #[test]
 fn each_ending_keeps_all_invariants() {
     // In 28, the source is restored. In 2067, a failover skips the offset of a forwarded batch.
-    for seed in [0, 8, 9, 28, 2067] {
+    for seed in [3, 8, 9, 28, 2067] {
         check(seed).unwrap_or_else(|it| panic!("{it}"));
     }
 }
@@ -45,7 +48,7 @@ fn an_early_acknowledgement_breaks_lk2() {
 
 #[test]
 fn colliding_producer_ids_break_lk3() {
-    assert_found("link-keeps-the-producer-ids", "LK3", 10);
+    assert_found("link-keeps-the-producer-ids", "LK3", 3);
 }
 
 #[test]
