@@ -62,6 +62,7 @@ ottla profile create dev --from client.properties
 printf 'k\\tv\\n' > orders.tsv
 printf 'an order\\n' > order.txt
 echo '{\"process\": \"a\", \"type\": \"ok\"}' > history.jsonl
+echo '{\"topic\": \"orders\", \"partition\": 0, \"value\": \"a\"}' > data/unproven-writes.jsonl
 mkdir -p target failures
 ottla sim draw --seed 16 > failures/0x1eb.toml";
 
@@ -114,6 +115,7 @@ const NEEDS: &[(&str, Need)] = &[
         Instead("--config server.properties", "file://$PWD/bucket"),
     ),
     ("objects restore", Instead("--data data", "--data new-data")),
+    ("objects restore", Instead("--at -10m", "--at -0s")),
     ("ottla topic create", Instead("orders", "new-orders")),
     ("ottla topic create", Instead("payments", "new-payments")),
     ("ottla topic create", Instead("greetings", "new-greetings")),
