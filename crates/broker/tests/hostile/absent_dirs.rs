@@ -279,3 +279,26 @@ fn a_partition_whose_replicas_are_all_missing_waits_for_an_operator() {
     cluster.wait(5_000);
     assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2, 3]);
 }
+
+#[test]
+fn the_empty_log_that_stood_in_for_an_absent_disk_does_not_lead() {
+    let mut cluster = Cluster::with_dirs(&[], &["/more"]);
+    let [_, topic] = ["a", "b"].map(|name| cluster.create(name, &[1, 2]));
+    cluster.set(Some(&topic), "min.insync.replicas", "2");
+    cluster.fill(&topic, 1);
+    cluster.wait(1_000);
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.wait(15_000);
+    move_dir(&mut cluster, 1, "/more", "/aside");
+    restart_node(&mut cluster, 1);
+    cluster.wait(10_000);
+    move_dir(&mut cluster, 1, "/aside/b-0", "/gone");
+    move_dir(&mut cluster, 1, "/aside", "/more");
+    restart_node(&mut cluster, 1);
+    cluster.wait(15_000);
+    assert_eq!(cluster.leader_and_isr(&topic).0, -1);
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(15_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2]));
+    assert_eq!(cluster.fetch(2, &topic, 0, "").high_watermark, 1);
+}

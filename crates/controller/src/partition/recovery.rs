@@ -26,7 +26,7 @@ impl Change<'_> {
         sometimes!(Common: "a replica reports a defect, and none can succeed it"
             if !matches!(report.health, Health::Sound | Health::Diverged) && !has_successor);
         match report.health {
-            Health::Sound => self.reinstate(sender),
+            Health::Sound => self.reinstate(sender, report.extent),
             Health::Diverged => {
                 self.dispute(sender);
                 return Ok(());
@@ -64,8 +64,11 @@ impl Change<'_> {
     }
 
     /// The replica had synced every committed record, and nothing was committed since.
-    fn reinstate(&mut self, id: BrokerId) {
+    fn reinstate(&mut self, id: BrokerId, log: Option<Extent>) {
+        // A node makes an empty log while its disk is absent. That one stays if the disk returns without the old log.
+        let may_stand_in = log.is_some_and(|it| it.log_end.0 == 0) && !self.after.elr.is_empty();
         let is_complete = self.after.last_known_elr.contains(&id)
+            && !may_stand_in
             && self.rules.durability == Durability::Synced
             && !self.has_ends_in_doubt(id)
             && (!self.lacks_directory(id) || mutant!("OTT-d/c"));
