@@ -405,6 +405,16 @@ async fn produce(
         &mut read_count,
     );
     let (broken, interrupted) = match race(reading, signals.next()).await {
+        // Ctrl-C also ends the program that writes the input. That end must not commit half of it.
+        Either::First(Ok(())) if args.txn.is_some() => {
+            let pause = env
+                .clock()
+                .sleep_until(env.clock().mono().after_ms(SIGNAL_MS));
+            (
+                None,
+                matches!(race(signals.next(), pause).await, Either::First(_)),
+            )
+        }
         Either::First(end) => (end.err(), false),
         Either::Second(_) => (None, true),
     };
@@ -437,6 +447,9 @@ async fn produce(
     }
     report(outcomes, started, broken, output)
 }
+
+/// A signal that was sent before the end of the input is seen within this time.
+const SIGNAL_MS: i64 = 5;
 
 fn note_finding(finding: Finding) {
     const RAW: &str = "`--raw` takes the bytes untouched";
