@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::connect::target::Target;
+use admin::output::Output;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use connect::{Access, Options};
@@ -28,6 +29,8 @@ pub(crate) enum Command {
     Run(Run),
     /// Show the first records of a connector after each transform. Nothing is committed, and no sink is opened.
     Try(Try),
+    /// Compare the tables of a source with their copies in a sink, while both are written.
+    Verify(Verify),
 }
 
 #[derive(Args)]
@@ -82,6 +85,37 @@ pub(crate) struct Try {
 }
 
 #[derive(Args)]
+pub(crate) struct Verify {
+    /// The source: its file, or its name on the workers.
+    pub source: String,
+    /// The sink: its file, or its name on the workers.
+    pub sink: String,
+    /// Compare only this table of the source. Can be repeated.
+    #[arg(long, value_name = "SCHEMA.TABLE")]
+    pub table: Vec<String>,
+    /// Have missing and different rows copied again, and delete extra rows in the copy.
+    #[arg(long)]
+    pub repair: bool,
+    /// Read at most this many rows in a second [default: no limit].
+    #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub rate: Option<u64>,
+    /// How long the connectors get to deliver the rows that are in flight.
+    #[arg(long, default_value = "60s", value_name = "DURATION", value_parser = admin::connect::timeout)]
+    pub wait: Duration,
+    /// The most differences to name for each table. All are counted.
+    #[arg(long, default_value_t = 100, value_name = "N")]
+    pub max_named: usize,
+    /// Name leftover tables and columns, but do not fail because of them.
+    #[arg(long)]
+    pub allow_leftovers: bool,
+    /// The format of the result.
+    #[arg(long, default_value = "table", value_name = "FORMAT")]
+    pub output: Output,
+    #[command(flatten)]
+    pub common: Common,
+}
+
+#[derive(Args)]
 pub(crate) struct Common {
     /// A file or folder that connectors may use. Can be repeated.
     #[arg(long, value_name = "DIR")]
@@ -95,7 +129,7 @@ pub(crate) struct Common {
     /// The group of workers. The names of its topics start with it.
     #[arg(long, default_value = "ottla-connect", value_name = "NAME")]
     group: String,
-    /// How much to log: error, warn, info or debug [default: info for run, warn for try].
+    /// How much to log: error, warn, info or debug [default: info for run, otherwise warn].
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<Level>,
     #[command(flatten)]

@@ -25,6 +25,7 @@ mod postgres_tls;
 mod serve;
 mod standard;
 mod trial;
+mod verify;
 
 use std::any::Any;
 use std::process::ExitCode;
@@ -84,6 +85,7 @@ impl Worker {
         let result = match Arguments::parse().command {
             Command::Run(arguments) => serve::run(self.0, &arguments),
             Command::Try(arguments) => trial::run(self.0, &arguments),
+            Command::Verify(arguments) => verify::run(self.0, &arguments),
         };
         let exit = result.map_or_else(|error| report(&error), |()| Exit::Ok);
         admin::stderr::finish();

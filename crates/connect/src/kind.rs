@@ -17,6 +17,7 @@ pub(crate) struct Kind<E: Env> {
     pub task_count: fn(&Settings, usize) -> usize,
     pub claims: fn(&Context<E>) -> Vec<Claim>,
     pub note_on_deletion: fn(&Settings) -> Option<String>,
+    pub side: fn(&Context<E>) -> Option<crate::verify::Side>,
     pub role: Role<E>,
 }
 
@@ -82,6 +83,7 @@ impl<E: Env> Kind<E> {
             validate: |context| Box::pin(C::validate(context)),
             task_count: C::task_count,
             note_on_deletion: C::note_on_deletion,
+            side: C::side,
             role,
         }
     }

@@ -12,6 +12,7 @@
 //! | `store` | the topics with configurations, offsets and statuses |
 //! | `run` | places, runs and restarts tasks |
 //! | `rest` | the handlers of the REST API |
+//! | [`verify`] | compares the tables of a source with their copies |
 //! | `connectors` | the file source, the file sink and the generator |
 
 #![warn(missing_docs)]
@@ -27,6 +28,7 @@ mod rest;
 mod run;
 mod store;
 mod trial;
+pub mod verify;
 mod worker;
 
 pub use access::{Access, Machine};

@@ -223,7 +223,7 @@ impl Options {
         }
     }
 
-    fn table(&self, purpose: &str) -> TableOptions {
+    pub(crate) fn table(&self, purpose: &str) -> TableOptions {
         let mut table = TableOptions::new(self.topic(purpose), self.topic(purpose));
         table.topic =
             (self.new_topic(table.topic)).config("segment.bytes", SEGMENT_BYTES.to_string());

@@ -11,6 +11,7 @@ mod sink;
 mod source;
 mod text;
 mod toast;
+mod verify;
 mod wire;
 
 pub use database::{Tls, TlsSettings, Verify};

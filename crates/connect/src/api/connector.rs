@@ -38,6 +38,11 @@ pub trait Connector<E: Env>: Sized + Send + 'static {
     fn note_on_deletion(_settings: &Settings) -> Option<String> {
         None
     }
+
+    /// Lets `ottla-connect verify` read the connector's tables, if it has any.
+    fn side(_context: &Context<E>) -> Option<crate::verify::Side> {
+        None
+    }
 }
 
 /// Something that only one connector may use at a time.

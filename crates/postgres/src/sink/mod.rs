@@ -7,6 +7,7 @@
 
 mod jdbc;
 mod settings;
+mod verify;
 
 mod change;
 mod encode;
@@ -80,6 +81,10 @@ impl<E: Env> Connector<E> for PostgresSink<E> {
     fn describe() -> Description {
         let own = Description::new("PostgresSink", settings::definition());
         jdbc::dialects().into_iter().fold(own, Description::dialect)
+    }
+
+    fn side(context: &Context<E>) -> Option<connect::verify::Side> {
+        Some(verify::side(context))
     }
 
     fn check(settings: &Settings) -> Mistakes {

@@ -35,6 +35,7 @@ mod start;
 mod stream;
 mod survey;
 mod table;
+mod verify;
 mod visibility;
 mod watch;
 
@@ -136,6 +137,10 @@ impl<E: Env> Connector<E> for PostgresSource<E> {
             Ok::<_, Failure>(mistakes)
         };
         mistakes.await.unwrap_or_else(|it| database::blame(&it))
+    }
+
+    fn side(context: &Context<E>) -> Option<connect::verify::Side> {
+        Some(verify::side(context))
     }
 
     fn task_count(_: &Settings, _: usize) -> usize {
