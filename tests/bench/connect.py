@@ -2,6 +2,7 @@
 """Runs ottla-connect and Kafka Connect in turns against a node of Ottla, both exactly-once.
 
 Each run has a new node and a new worker, and must commit each record once. CPU time is the worker's, from when it is ready or warm.
+The load `verify` has no Java side. It compares the time of `ottla-connect verify` with that of the snapshot that it checks.
 """
 
 import argparse
@@ -207,26 +208,59 @@ def measure(name: str, options: argparse.Namespace) -> dict[str, list[Figures]]:
     return runs
 
 
+def verify(options: argparse.Namespace) -> list[Figures]:
+    """The sink starts after the source's snapshot, so that each time is that of one part alone."""
+    runs = []
+    with Postgres() as server:
+        load = snapshot(server, argparse.Namespace(rows=options.verified_rows))
+        sink = server.login("copy") | {"connector.class": "PostgresSink", "topics": load.topics[0]}
+        server.create("copy")
+        with Broker("bench-connect-verify") as broker:
+            broker.run("topic", "create", *load.topics, "--partitions", 1)
+            worker = Worker(broker).start()
+            start = time.monotonic()
+            start_connector(worker, load)
+            until("the last record", partial(has_ended, worker, load), LIMIT)
+            read = time.monotonic()
+            worker.put("copy", sink | PLAIN_JSON)
+            table = "bank_public_pgbench_accounts"
+            until("the copy", lambda: server.sql("copy", f"SELECT 1 FROM pg_tables WHERE tablename = '{table}'"), LIMIT)
+            until("the last row", lambda: server.sql("copy", f"SELECT 1 FROM {table} WHERE aid = {load.records}") or time.sleep(0.2), LIMIT)
+            stored = time.monotonic()
+            for _ in range(options.trials):
+                begin = time.monotonic()
+                done = worker.verify("bench", "copy", "--output", "json")
+                seconds = time.monotonic() - begin
+                if done.returncode or sum(it["rows"] for it in json.loads(done.stdout)) != load.records:
+                    sys.exit(f"verify has failed: {done.stdout}{done.stderr}")
+                times = {"snapshot to the topic, ms": read - start, "from there to the copy, ms": stored - read, "verify, ms": seconds}
+                shares = {"verify, % of the snapshot to the topic": seconds / (read - start), "verify, % of the snapshot to the copy": seconds / (stored - start)}
+                runs.append({unit: 1000 * it for unit, it in times.items()} | {unit: 100 * it for unit, it in shares.items()})
+        shutil.rmtree(broker.data)
+    return runs
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("loads", nargs="*", default=list(LOADS), help="the loads to run")
+    parser.add_argument("loads", nargs="*", default=[*LOADS, "verify"], help="the loads to run")
     parser.add_argument("--sides", type=lambda it: it.split(","), default=",".join(SIDES), help="the workers")
     parser.add_argument("--trials", type=int, default=3, help="of each side")
     parser.add_argument("--lines", type=int, default=25_000_000, help="of the file, with 100 bytes each")
     parser.add_argument("--rows", type=int, default=5_000_000, help="of the snapshot")
+    parser.add_argument("--verified-rows", type=int, default=1_000_000, help="of the table that verify compares")
     parser.add_argument("--changes", type=int, default=2_000_000, help="of the backlog, four in each transaction")
     parser.add_argument("--java-flags", default="-Xms256m -Xmx2g -XX:+UseG1GC", help="write it as --java-flags=FLAGS")
     steady.add_options(parser)
     options = parser.parse_args()
-    if unknown := (set(options.loads) - set(LOADS)) | (set(options.sides) - set(SIDES)):
+    if unknown := (set(options.loads) - {*LOADS, "verify"}) | (set(options.sides) - set(SIDES)):
         parser.error(f"there is no load or side {min(unknown)}")
-    if min(options.trials, options.lines, options.rows, options.changes // 4) < 1:
+    if min(options.trials, options.lines, options.rows, options.verified_rows, options.changes // 4) < 1:
         parser.error("there must be at least one trial, line, row and transaction")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     heads = ["Load", "Figure", *options.sides, *(f"ratio to {side} (spread)" for side in options.sides[1:])]
     print(f"| {' | '.join(heads)} |\n|---|---|{'---:|' * (len(heads) - 2)}", flush=True)
     for name in options.loads:
-        runs = list(measure(name, options).values())
+        runs = [verify(options)] if name == "verify" else list(measure(name, options).values())
         for unit in runs[0][0]:
             first, *others = values = [[it[unit] for it in trials] for trials in runs]
             cells = [*(f"{statistics.median(it):,.0f}" for it in values), *(ratio(first, it) for it in others)]

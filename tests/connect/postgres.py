@@ -20,6 +20,7 @@ from typing import Any
 
 import source_changes  # noqa: F401
 import source_settings  # noqa: F401
+import verification  # noqa: F401
 from database import PASSWORD, Gate, Postgres
 from java_worker import JavaWorker
 from stories import (

@@ -141,6 +141,11 @@ class Worker:
             raise RuntimeError(f"{name}: {status} {body}")
         return body
 
+    def verify(self, *arguments):
+        """Runs `ottla-connect verify` with the brokers and the variables of this worker."""
+        command = [program(), "verify", "-b", self.broker.bootstrap, *map(str, arguments)]
+        return subprocess.run(command, env=os.environ | self.variables, capture_output=True, text=True, timeout=30 * LIMIT, check=False)
+
     def tasks(self, name):
         """The status of each task of a connector."""
         status, body = self.call("GET", f"/connectors/{name}/status")
