@@ -1,4 +1,4 @@
-"""What applications, migrations and operators do to a database, to its connectors and to their topics.
+"""What applications and migrations do to a database. operators.py has the other steps.
 
 A step chooses among the tables and columns that exist when it runs, so any part of a life is a life too. PostgreSQL may
 refuse its statements. A step is *dark* if the WAL cannot say what it does to the rows: only such a step excuses a complaint.
@@ -22,6 +22,14 @@ TYPES = {
     "integer[]": (lambda n: f"ARRAY[{n}, NULL]", ["text"]),
     "mood": (lambda n: f"(enum_range(NULL::mood))[{n % 2 + 1}]", ["text"]),
 }
+# For each type of key, the SQL that makes a key of a number, and a number of a key.
+KEYS = {
+    "citext": ("('k' || {})::citext", "substr({}::text, 2)::int"),
+    "uuid": ("lpad(({})::text, 32, '0')::uuid", "replace({}::text, '-', '')::numeric::int"),
+}
+KINDS = {"plain": 6, "full": 2, "deferrable": 2, "keyless": 2, "partitioned": 4, "inherited": 2, "large": 2, "identity": 2, "stamped": 2, "citext": 2, "uuid": 2, "bare": 1, "unlogged": 1}
+# What each database has, and each target with the source's definitions. A second run of the trigger changes a row.
+BASE = """CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.stamp = coalesce(NEW.stamp, 0) + 1;RETURN NEW;END'"""
 COLUMNS = ["a", "b", "c", "d", "e"]
 NAMES = ["t1", "t2", "t3", "t4", "t5", "t6"]
 # A partition has the keys with one remainder of ten.
@@ -46,7 +54,14 @@ class Table:
 
     @property
     def others(self) -> list[str]:
-        return [it for it in list(self.columns)[1:] if it != "share"]
+        return [it for it in list(self.columns)[1:] if it not in ("share", "stamp")]
+
+    @property
+    def number(self) -> str:
+        return KEYS.get(self.columns[self.id], ("{}", "{}"))[1].format(self.id)
+
+    def key(self, number: object) -> str:
+        return KEYS.get(self.columns[self.id], ("{}", "{}"))[0].format(f"({number})" if isinstance(number, str) else number)
 
 
 @dataclass
@@ -54,18 +69,20 @@ class Step:
     run: Callable[..., str | list[str] | None]
     weight: int
     is_dark: bool
-    # Whether it is dark for a table without a key, which cannot be copied again.
+    # Whether it is dark for a table without a key, which cannot be copied again if truncations are skipped.
     needs_key: bool
+    # Whether a target with the source's own definitions would need the same migration.
+    migrates: bool
 
 
 STEPS: dict[str, Step] = {}
 
 
-def step(weight: int, dark: bool = False, needs_key: bool = True):
+def step(weight: int, dark: bool = False, needs_key: bool = True, migrates: bool = True):
     """A step gets the life, its randomness, and a table that is no partition. It returns the transactions to run."""
 
     def register(function):
-        STEPS[function.__name__] = Step(function, weight, dark, needs_key)
+        STEPS[function.__name__] = Step(function, weight, dark, needs_key, migrates)
         return function
 
     return register
@@ -77,15 +94,16 @@ def value(rng: Random, kind: str) -> str:
 
 def rows(rng: Random, table: Table, into: str | None = None, share: int | None = None) -> str:
     def row(key: int) -> str:
-        cells = [str(key), *([str(key % 10)] if "share" in table.columns else []), *(value(rng, table.columns[it]) for it in table.others)]
+        cells = [table.key(key), *([str(key % 10)] if "share" in table.columns else []), *(value(rng, table.columns[it]) for it in table.others)]
         return f"({', '.join(cells)})"
 
     keys = rng.sample(range(share or 0, 60, 1 if share is None else 10), rng.randint(1, 5))
-    return f"INSERT INTO {into or table} VALUES {', '.join(map(row, keys))} ON CONFLICT DO NOTHING"
+    names = [it for it in table.columns if it != "stamp"]
+    return f"INSERT INTO {into or table} ({', '.join(names)}) OVERRIDING SYSTEM VALUE VALUES {', '.join(map(row, keys))} ON CONFLICT DO NOTHING"
 
 
 def some(rng: Random, table: Table) -> str:
-    return f"{table.id} % 3 = {rng.randrange(3)}"
+    return f"{table.number} % 3 = {rng.randrange(3)}"
 
 
 def free(life, rng: Random) -> str:
@@ -95,55 +113,80 @@ def free(life, rng: Random) -> str:
     return name
 
 
-def create(life, rng: Random, name: str, word: str = "") -> list[str]:
-    columns = {"id": "integer"} | {it: rng.choice(list(TYPES)) for it in COLUMNS[: rng.randint(1, 3)]}
-    kind = rng.choice(["plain", "plain"] if word else ["plain", "plain", "full", "deferrable", "keyless", "partitioned", "partitioned"])
-    if kind == "partitioned":
-        columns = {"id": "integer", "share": "integer"} | columns
-    key = {"deferrable": ", PRIMARY KEY (id) DEFERRABLE", "keyless": "", "partitioned": ", PRIMARY KEY (id, share)"}.get(kind, ", PRIMARY KEY (id)")
-    sql = f"CREATE {word} TABLE {name} ({', '.join(f'{column} {kind}' for column, kind in columns.items())}{key})"
-    if kind == "partitioned":
-        sql += " PARTITION BY LIST (share)"
-        sql += "".join(f"; CREATE TABLE {name}_{n} PARTITION OF {name} FOR VALUES IN ({SHARES[n]})" for n in range(2))
-    if kind in ("full", "deferrable", "keyless"):
-        sql += f"; ALTER TABLE {name} REPLICA IDENTITY FULL"
-    first = rows(rng, Table(name, False, None, True, columns), share=1 if kind == "partitioned" else None)
-    return [sql, first.removesuffix(" ON CONFLICT DO NOTHING"), *life.publish(name)]
+def create(life, rng: Random, name: str, kind: str | None = None) -> list[str]:
+    """A bare table has no replica identity. The child of an inherited one can be bare."""
+    kind = kind or rng.choices(list(KINDS), list(KINDS.values()))[0]
+    columns = {"id": kind if kind in KEYS else "integer"} | ({"share": "integer"} if kind == "partitioned" else {})
+    columns |= {it: rng.choice(list(TYPES)) for it in COLUMNS[: rng.randint(1, 3)]}
+    columns |= {"large": {"e": "text"}, "stamped": {"stamp": "integer"}}.get(kind, {})
+    keys = {"deferrable": ", PRIMARY KEY (id) DEFERRABLE", "keyless": "", "bare": "", "partitioned": ", PRIMARY KEY (id, share)"}
+    listed = ", ".join(f"{column} {it}" for column, it in columns.items())
+    sql = f"CREATE {'UNLOGGED ' * (kind == 'unlogged')}TABLE {name} ({listed}{keys.get(kind, ', PRIMARY KEY (id)')})"
+    table = Table(name, False, None, True, columns)
+    first = [rows(rng, table, share=1 if kind == "partitioned" else None)]
+    match kind:
+        case "partitioned":
+            sql += " PARTITION BY LIST (share)"
+            sql += "".join(f"; CREATE TABLE {name}_{n} PARTITION OF {name} FOR VALUES IN ({SHARES[n]})" for n in range(2))
+        case "full" | "deferrable" | "keyless":
+            sql += f"; ALTER TABLE {name} REPLICA IDENTITY FULL"
+        case "inherited":
+            sql += f"; CREATE TABLE {name}_child ({rng.choice(['PRIMARY KEY (id)', 'PRIMARY KEY (id)', ''])}) INHERITS ({name})"
+            first.append(rows(rng, table, f"{name}_child"))
+        case "identity":
+            sql += f"; ALTER TABLE {name} ALTER id ADD GENERATED ALWAYS AS IDENTITY"
+        case "stamped":
+            sql += f"; CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON {name} FOR EACH ROW EXECUTE FUNCTION stamp()"
+        case "large":
+            first.append(f"UPDATE {name} SET e = {LARGE.format(0)}")
+    life.define(sql)
+    is_empty = rng.random() < 0.15
+    return [sql, *(it.removesuffix(" ON CONFLICT DO NOTHING") for it in first if not is_empty), *life.publish(name)]
 
 
-@step(24, needs_key=False)
+@step(24, needs_key=False, migrates=False)
 def insert(life, rng, table):
     sql = rows(rng, table, share=rng.randrange(10) if table.is_partitioned else None)
     # A deferrable key allows no ON CONFLICT.
     return [sql, sql.removesuffix(" ON CONFLICT DO NOTHING")][: 2 if table.has_key else 1]
 
 
-@step(14, needs_key=False)
+@step(14, needs_key=False, migrates=False)
 def update(life, rng, table):
-    if table.has_key and table.others:
+    if table.others:
         column = rng.choice(table.others)
         return f"UPDATE {table} SET {column} = {value(rng, table.columns[column])} WHERE {some(rng, table)}"
     return None
 
 
-@step(6, needs_key=False)
+@step(6, needs_key=False, migrates=False)
 def delete(life, rng, table):
-    return f"DELETE FROM {table} WHERE {some(rng, table)} AND {table.id} > {rng.randrange(40)}" if table.has_key else None
+    return f"DELETE FROM {table} WHERE {some(rng, table)} AND {table.number} > {rng.randrange(40)}"
 
 
-@step(6, needs_key=False)
+@step(6, needs_key=False, migrates=False)
 def change_keys(life, rng, table):
     shift = rng.choice([1, -1, 10, 100, 101])
     share = f", share = abs({table.id} + {shift}) % 10" if "share" in table.columns else ""
-    return f"UPDATE {table} SET {table.id} = {table.id} + {shift}{share} WHERE {rng.choice(['true', some(rng, table)])}" if table.has_key else None
+    key = table.key(f"{table.number} + {shift}")
+    if table.columns[table.id] == "citext" and rng.random() < 0.6:
+        key = f"{rng.choice(['upper', 'lower'])}({table.id})"
+    return f"UPDATE {table} SET {table.id} = {key}{share} WHERE {rng.choice(['true', some(rng, table)])}"
 
 
-@step(3, needs_key=False)
+@step(1, needs_key=False, migrates=False)
+def write_huge_value(life, rng, table):
+    """It is larger than the records that a topic takes by default."""
+    texts = [it for it in table.others if table.columns[it] == "text"]
+    return [f"UPDATE {table} SET {it} = repeat(md5('{rng.random()}'), 33000) WHERE {table.number} = (SELECT min({table.number}) FROM {table})" for it in texts[:1]]
+
+
+@step(3, needs_key=False, migrates=False)
 def open_transaction(life, rng, table):
     life.write_slowly(rows(rng, table, share=1 if table.is_partitioned else None))
 
 
-@step(5, needs_key=False)
+@step(5, needs_key=False, migrates=False)
 def create_table(life, rng, _):
     return create(life, rng, free(life, rng))
 
@@ -151,7 +194,7 @@ def create_table(life, rng, _):
 @step(1, needs_key=False)
 def load_unlogged(life, rng, _):
     name = free(life, rng)
-    return [*create(life, rng, name, "UNLOGGED"), f"ALTER TABLE {name} SET LOGGED", *life.publish(name)]
+    return [*create(life, rng, name, "unlogged"), f"ALTER TABLE {name} SET LOGGED", *life.publish(name)]
 
 
 @step(1, needs_key=False)
@@ -161,7 +204,7 @@ def move_into_schema(life, rng, _):
     return [made, f"ALTER TABLE staging.{name} SET SCHEMA public", *life.publish(name)]
 
 
-@step(8)
+@step(8, migrates=False)
 def add_column(life, rng, table):
     column, kind = rng.choice(COLUMNS), rng.choice(list(TYPES))
     constant = TYPES[kind][0](rng.randrange(25) * 4 + 1)
@@ -212,12 +255,12 @@ def rename_table(life, rng, table):
     return f"ALTER TABLE {table} RENAME TO {free(life, rng)}"
 
 
-@step(2, needs_key=False)
+@step(2, needs_key=False, migrates=False)
 def change_identity(life, rng, table):
     return f"ALTER TABLE {table} REPLICA IDENTITY {rng.choice(['FULL', 'DEFAULT'])}" if table.has_key and not life.is_deferrable(table) else None
 
 
-@step(3)
+@step(3, migrates=False)
 def maintain(life, rng, table):
     command = rng.choice(["ANALYZE", "REINDEX TABLE", "VACUUM FREEZE", "VACUUM FULL", "VACUUM FULL"])
     life.run(f"{command} {table}")
@@ -225,9 +268,9 @@ def maintain(life, rng, table):
         life.note_new_files(table)
 
 
-@step(2)
+@step(4, needs_key=False, migrates=False)
 def truncate(life, rng, table):
-    if life.mode["skipped.operations"] == "none" or life.may_be_dark(f"{table} is truncated without an event"):
+    if life.truncates or life.may_be_dark(f"{table} is truncated without an event"):
         return f"TRUNCATE {table}"
     return None
 
@@ -247,25 +290,9 @@ def add_partition(life, rng, table):
     return rng.choice([attach, "; ".join(attach)])
 
 
-@step(2)
-def signal(life, rng, table):
-    return f"""INSERT INTO signals VALUES (gen_random_uuid(), 'execute-snapshot', '{{"data-collections": ["public.{table}.*"]}}')""" if life.is_read(table) else None
-
-
-@step(9, needs_key=False)
-def hold(life, rng, _):
-    life.aim(rng.choice(["source", "source", "source", "sink", "lake"]), rng.choice(["pause", "stop", "resume", "resume"]))
-
-
-@step(2, needs_key=False)
-def end_sessions(life, rng, _):
-    life.interrupt()
-    return "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'ottla-connect'"
-
-
 @step(3, dark=True)
 def remove_partition(life, rng, table):
-    if leaves := [it for it in life.tables() if it.parent == table.name]:
+    if leaves := life.leaves(table):
         leaf = rng.choice(leaves)
         bound = life.sql(f"SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE oid = '{leaf}'::regclass")[0]
         detach = f"ALTER TABLE {table} DETACH PARTITION {leaf}"
@@ -285,6 +312,7 @@ def replace_table(life, rng, table):
 
 @step(3, dark=True)
 def hide_changes(life, rng, table):
+    life.application.may_be_refused = True
     out, back = rng.choice(
         [
             (f"ALTER PUBLICATION p DROP TABLE {table}", f"ALTER PUBLICATION p ADD TABLE {table}"),
@@ -302,21 +330,8 @@ def hide_changes(life, rng, table):
 
 @step(2, dark=True)
 def replace_key(life, rng, table):
+    life.application.may_be_refused = True
     keys = life.sql(f"SELECT conname FROM pg_constraint WHERE conrelid = '{table}'::regclass AND contype = 'p'")
     drop = "".join(f"DROP CONSTRAINT {it}, " for it in keys)
     changes = [f"ALTER {table.id} TYPE {table.columns[table.id]} USING {table.id} + 1000", f"{drop}ADD PRIMARY KEY ({', '.join([table.id, *table.others[:1]])})"]
     return f"ALTER TABLE {table} {rng.choice(changes)}"
-
-
-@step(1, dark=True)
-def damage_slot(life, rng, table):
-    life.aim("source", "stop")
-    life.await_free_slot()
-    slot = f"'ottla_{life.name}'"
-    drop, make = f"SELECT pg_drop_replication_slot({slot})", f"SELECT pg_replication_slot_advance({slot}, pg_current_wal_lsn())"
-    return [rows(rng, table), rng.choice([drop, make])]
-
-
-@step(1, dark=True)
-def delete_topic(life, rng, table):
-    life.on_topic("delete", table, "--yes")
