@@ -82,7 +82,7 @@ class Worker:
     def __init__(self, broker, *arguments, variables=None):
         self.broker = broker
         self.arguments = [str(it) for it in arguments]
-        self.variables = variables or {}
+        self.variables = {"XDG_CONFIG_HOME": str(broker.folder.resolve() / "config")} | (variables or {})
         self.address = f"127.0.0.1:{free_port()}"
         self.log = broker.folder / f"worker-{len(broker.workers)}.log"
         self.process = None

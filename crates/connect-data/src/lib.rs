@@ -25,6 +25,8 @@ mod value;
 
 pub use bytes::Bytes;
 pub use cache::SchemaCache;
+#[doc(hidden)]
+pub use converters::binary::{DELEGATE, with_delegate};
 pub use converters::write_json;
 pub use error::{Error, ErrorKind, Result};
 pub use plugin::{

@@ -74,14 +74,14 @@ pub(crate) fn settings() -> Vec<Setting> {
             "The region of the bucket. The default is us-east-1.",
         )
         .check(check_label),
-        Setting::string("aws.access.key.id", "The id of the key for S3."),
+        Setting::string("aws.access.key.id", "The id of the key for S3.").login(),
         Setting::password("aws.secret.access.key", "The secret of that key."),
         Setting::password("aws.session.token", "The token of a temporary key."),
         Setting::string(
             "gcs.credentials.path",
             "The file of a Google service account.",
         )
-        .reaches(Reach::Path),
+        .key_file(),
         // The account selects a server of Azure, so a change needs the secrets again, as that of a port does.
         Setting::string(ACCOUNT, "The storage account in Azure.")
             .check(check_label)

@@ -21,6 +21,8 @@ use crate::machine;
 
 /// Probes have no password, and any `Host`.
 const PROBE: &str = "/health";
+/// The password of the user `admin`, where a file is hard to provide.
+pub(crate) const PASSWORD_VARIABLE: &str = "OTTLA_CONNECT_PASSWORD";
 
 /// Who may use the API.
 pub(crate) enum Guard {
@@ -41,9 +43,9 @@ pub(crate) fn router(worker: Running<TokioEnv>, guard: Guard) -> Router {
         .with_state(Arc::new(Api { worker, guard }))
 }
 
-pub(crate) fn options(arguments: &Run) -> Result<http::Options> {
+pub(crate) fn options(arguments: &Run, guard: &Guard) -> Result<http::Options> {
     let mut options = http::Options {
-        hosts: hosts(arguments),
+        hosts: hosts(arguments, guard),
         ..http::Options::default()
     };
     options.limits.connections_max = 256;
@@ -65,8 +67,8 @@ pub(crate) fn options(arguments: &Run) -> Result<http::Options> {
     Ok(options)
 }
 
-fn hosts(arguments: &Run) -> Hosts {
-    if arguments.password_file.is_some() {
+fn hosts(arguments: &Run, guard: &Guard) -> Hosts {
+    if matches!(guard, Guard::Users(_)) {
         return Hosts::any();
     }
     Hosts::named_by("--api-host")
@@ -78,10 +80,15 @@ fn hosts(arguments: &Run) -> Hosts {
 
 impl Guard {
     pub fn new(arguments: &Run) -> Result<Guard> {
-        match &arguments.password_file {
-            Some(path) => read_users(path).map(Guard::Users),
-            None if arguments.allow_anonymous => Ok(Guard::Everybody),
-            None => Ok(Guard::Local),
+        let password = std::env::var(PASSWORD_VARIABLE).ok();
+        match (
+            &arguments.password_file,
+            password.filter(|it| !it.is_empty()),
+        ) {
+            (Some(path), _) => read_users(path).map(Guard::Users),
+            (None, Some(it)) => Ok(Guard::Users(vec![("admin".to_owned(), Secret::new(it))])),
+            (None, None) if arguments.allow_anonymous => Ok(Guard::Everybody),
+            (None, None) => Ok(Guard::Local),
         }
     }
 

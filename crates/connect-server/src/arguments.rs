@@ -1,19 +1,19 @@
 //! The command line.
 
-use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin::connect::target::Target;
 use admin::output::Output;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
-use connect::{Access, Options};
+use connect::{Access, Loggers, Options};
 use tracing::Level;
-use tracing_subscriber::filter::Targets;
-use tracing_subscriber::prelude::*;
 
+use crate::keys::{self, KeyFile};
 use crate::machine::ThisMachine;
+
+const KEY_STORE: &str = "ssl.keystore.location";
 
 /// Moves data between topics and other systems, with the REST API and the settings of Kafka Connect.
 #[derive(Parser)]
@@ -42,6 +42,7 @@ pub(crate) struct Run {
     #[arg(long, default_value = "127.0.0.1:8083", value_name = "HOST:PORT", value_parser = address)]
     pub listen: (String, u16),
     /// The users of the REST API, with one USER=PASSWORD on each line. If it is given twice, the last one counts.
+    /// Without it, the variable OTTLA_CONNECT_PASSWORD can have the password of the user admin.
     #[arg(long, value_name = "FILE", overrides_with = "password_file")]
     pub password_file: Option<PathBuf>,
     /// Let everybody who can reach the REST API control the connectors.
@@ -50,6 +51,10 @@ pub(crate) struct Run {
     /// A further name under which a REST API without passwords can be reached. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "password_file", value_parser = http::Hosts::parse_name)]
     pub api_host: Vec<String>,
+    /// Run only the connectors that a worker with the same key has stored, and none that another program has
+    /// written to the topic.
+    #[arg(long)]
+    pub signed_only: bool,
     /// Let object sinks use the cloud's role of this machine or pod, with store.credentials=role.
     #[arg(long)]
     pub allow_cloud_role: bool,
@@ -117,12 +122,21 @@ pub(crate) struct Verify {
 
 #[derive(Args)]
 pub(crate) struct Common {
-    /// A file or folder that connectors may use. Can be repeated.
+    /// A file or folder that connectors may read and write. Can be repeated.
     #[arg(long, value_name = "DIR")]
     allow_path: Vec<PathBuf>,
-    /// A variable that settings may use as ${env:NAME}. It can end with *. Can be repeated.
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    allow_env: Vec<String>,
+    /// A file or folder with keys, certificates and secrets for ${file:PATH}, and the host that may get them. No
+    /// connector can copy it. Can be repeated.
+    #[arg(long, value_name = "PATH[@HOST]", value_parser = bound)]
+    allow_secrets: Vec<(String, Option<String>)>,
+    /// A variable that settings may use as ${env:NAME}, and the host that may get it. The name can end with *. Can
+    /// be repeated.
+    #[arg(long, value_name = "NAME[@HOST]", value_delimiter = ',', value_parser = bound)]
+    allow_env: Vec<(String, Option<String>)>,
+    /// The key that encrypts the secrets of stored connectors. All workers of a group need the same
+    /// [default: ottla/connect.key in XDG_CONFIG_HOME or ~/.config, which is created when needed].
+    #[arg(long, value_name = "FILE", overrides_with = "key_file")]
+    key_file: Option<PathBuf>,
     /// A host that connectors may reach. It can start with *. Can be repeated [default: all].
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     allow_host: Vec<String>,
@@ -138,10 +152,41 @@ pub(crate) struct Common {
 
 impl Common {
     pub fn access(&self) -> Access {
-        let access = Access::default().on(ThisMachine);
+        let mut access = Access::default().on(ThisMachine).encrypt_with(self.keys());
+        for (path, host) in &self.allow_secrets {
+            access = access.allow_secrets(path, host.as_deref());
+        }
+        for (name, host) in &self.allow_env {
+            access = match host {
+                Some(host) => access.allow_variable_for(name, host),
+                None => access.allow_variable(name),
+            };
+        }
         let access = self.allow_path.iter().fold(access, Access::allow_path);
-        let access = self.allow_env.iter().fold(access, Access::allow_variable);
-        self.allow_host.iter().fold(access, Access::allow_host)
+        let access = self.allow_host.iter().fold(access, Access::allow_host);
+        self.own_files()
+            .into_iter()
+            .fold(access, Access::forbid_path)
+    }
+
+    pub fn keys(&self) -> KeyFile {
+        KeyFile::new(self.key_file.clone())
+    }
+
+    /// The files with the worker's own secrets. `/proc` has its variables.
+    fn own_files(&self) -> Vec<PathBuf> {
+        let mut files = vec![PathBuf::from("/proc")];
+        files.extend(
+            keys::config_folder()
+                .into_iter()
+                .chain(self.key_file.clone()),
+        );
+        let of_variable = std::env::var_os("OTTLA_COMMAND_CONFIG").filter(|it| !it.is_empty());
+        let client_file = (self.target.command_config.clone()).or(of_variable.map(PathBuf::from));
+        files.extend(client_file.iter().flat_map(|it| with_key_store(it)));
+        let profile = self.target.profile().ok().flatten();
+        files.extend(profile.and_then(|it| it.settings.get(KEY_STORE).map(PathBuf::from)));
+        files
     }
 
     pub fn options(&self, worker_id: &str) -> Result<Options> {
@@ -151,21 +196,32 @@ impl Common {
         Ok(options)
     }
 
-    /// Libraries log only warnings, because their details can contain secrets.
-    pub fn start_logging(&self, default: Level) {
-        let level = self.log_level.unwrap_or(default);
-        let filter = Targets::new()
-            .with_target("ottla", level)
-            .with_default(level.min(Level::WARN));
-        let lines = (tracing_subscriber::fmt::layer().with_target(false))
-            .with_ansi(std::io::stderr().is_terminal())
-            .fmt_fields(admin::stderr::PrintableFields)
-            .with_writer(admin::stderr::stderr);
-        // A program that embeds the worker may have set its own subscriber.
-        let _ = tracing_subscriber::registry()
-            .with(lines)
-            .with(filter)
-            .try_init();
+    pub fn start_logging(&self, default: Level) -> Loggers {
+        crate::logging::start(self.log_level.unwrap_or(default))
+    }
+}
+
+/// A file of settings, and the key store that it names. Who reads the file later reports its mistakes.
+pub(crate) fn with_key_store(path: &Path) -> Vec<PathBuf> {
+    let settings = admin::settings_file::read_file(path).ok();
+    let store = (settings.into_iter().flatten()).find(|(name, _)| name == KEY_STORE);
+    let store = store.map(|(_, path)| PathBuf::from(path));
+    store.into_iter().chain([path.to_owned()]).collect()
+}
+
+/// A path can have an `@` too, but a host has no `/`.
+fn bound(text: &str) -> Result<(String, Option<String>), String> {
+    match text
+        .rsplit_once('@')
+        .filter(|(_, host)| !host.contains('/'))
+    {
+        None if !text.is_empty() => Ok((text.to_owned(), None)),
+        Some((secret, host))
+            if !secret.is_empty() && !host.is_empty() && host.matches(':').count() != 1 =>
+        {
+            Ok((secret.to_owned(), Some(host.to_owned())))
+        }
+        _ => Err("must be a name, or a name with @ and a host without a port".to_owned()),
     }
 }
 

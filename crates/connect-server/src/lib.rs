@@ -20,6 +20,8 @@ mod api;
 mod arguments;
 mod connector_file;
 mod http_sink;
+mod keys;
+mod logging;
 mod machine;
 mod postgres_tls;
 mod serve;

@@ -1,4 +1,4 @@
-//! The variables and the symbolic links of this machine.
+//! The variables, the symbolic links and the times of files on this machine.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ pub(crate) struct ThisMachine;
 
 impl connect::Machine for ThisMachine {
     fn variable(&self, name: &str) -> Option<String> {
-        std::env::var(name).ok()
+        (std::env::var(name).ok()).filter(|_| name != crate::api::PASSWORD_VARIABLE)
     }
 
     fn real_path(&self, path: &Path) -> io::Result<PathBuf> {
@@ -21,6 +21,12 @@ impl connect::Machine for ThisMachine {
             }
             (result, _) => result,
         }
+    }
+
+    fn modified_us(&self, path: &Path) -> Option<u64> {
+        let modified = path.metadata().ok()?.modified().ok()?;
+        let since = modified.duration_since(std::time::UNIX_EPOCH).ok()?;
+        since.as_micros().try_into().ok()
     }
 }
 

@@ -9,14 +9,14 @@ use admin::exit::{Exit, Failure};
 use admin::output::{Lines, lines};
 use anyhow::{Context as _, Result, anyhow};
 use client::table::TableError;
-use connect::{Body, Json, Response, Running, Worker, json};
+use connect::{Access, Body, Json, Response, Running, Worker, json};
 use env::{Clock, Either, Env, Listener, Network, race};
 use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv};
 use http::Tls;
 use tracing::Level;
 
 use crate::api::{self, Guard};
-use crate::arguments::Run;
+use crate::arguments::{Run, with_key_store};
 use crate::connector_file::ConnectorFile;
 use crate::machine;
 
@@ -25,24 +25,22 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) fn run(worker: Worker<TokioEnv>, arguments: &Run) -> Result<()> {
     admin::stderr::use_a_queue()?;
-    arguments.common.start_logging(Level::INFO);
+    let worker = worker.loggers(arguments.common.start_logging(Level::INFO));
     let worker = match arguments.allow_cloud_role {
         true => worker.provide(connect_objects::CloudRole),
         false => worker,
     };
     let runtime = Runtime::new(&RuntimeOptions::default()).context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(
-        runtime.env(),
-        worker.access(arguments.common.access()),
-        arguments,
-    ));
+    let result = runtime.block_on(serve(runtime.env(), worker, arguments));
     runtime.shutdown(Duration::from_secs(1));
     result
 }
 
 async fn serve(env: &TokioEnv, worker: Worker<TokioEnv>, arguments: &Run) -> Result<()> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
-    let (guard, http_options) = (Guard::new(arguments)?, api::options(arguments)?);
+    let guard = Guard::new(arguments)?;
+    let http_options = api::options(arguments, &guard)?;
+    arguments.common.keys().check()?;
     let (host, port) = &arguments.listen;
     let listener = env.network().listen(host, *port).await;
     let listener = listener.with_context(|| format!("cannot listen on {host}:{port}"))?;
@@ -56,9 +54,10 @@ async fn serve(env: &TokioEnv, worker: Worker<TokioEnv>, arguments: &Run) -> Res
     let mut options = arguments.common.options(&worker_id)?;
     options.replication_factor = arguments.replication_factor;
     options.session_timeout = arguments.session_timeout;
-    let mut files = Vec::new();
-    for path in &arguments.files {
-        let file = ConnectorFile::read(path)?;
+    let files = (arguments.files.iter()).map(|path| Ok((path, ConnectorFile::read(path)?)));
+    let files = files.collect::<Result<Vec<_>>>()?;
+    let worker = worker.access(access(arguments, files.iter().map(|it| &it.1)));
+    for (path, file) in &files {
         let checked = worker.check(env, &options, &file.config).await;
         checked.map_err(|it| {
             Failure::lines(
@@ -66,7 +65,6 @@ async fn serve(env: &TokioEnv, worker: Worker<TokioEnv>, arguments: &Run) -> Res
                 lines!("{} is invalid:\n{}", path.display(), Lines(it.to_string())),
             )
         })?;
-        files.push((path, file));
     }
     let group = options.group.clone();
     let worker = worker
@@ -83,6 +81,7 @@ async fn serve(env: &TokioEnv, worker: Worker<TokioEnv>, arguments: &Run) -> Res
         for (path, file) in &files {
             store(&worker, path, file).await?;
         }
+        (worker.seal_all().await).context("cannot encrypt the stored connectors")?;
         let scheme = if has_tls { "https" } else { "http" };
         // The worker is of use even if nobody reads its output.
         let _ = writeln!(
@@ -104,13 +103,34 @@ async fn serve(env: &TokioEnv, worker: Worker<TokioEnv>, arguments: &Run) -> Res
     result
 }
 
+/// The files on the command line can have secrets, so no connector may copy them.
+fn access<'a>(arguments: &Run, files: impl Iterator<Item = &'a ConnectorFile>) -> Access {
+    let own = (arguments
+        .files
+        .iter()
+        .chain(&arguments.password_file)
+        .cloned())
+    .chain(
+        arguments
+            .tls_config
+            .iter()
+            .flat_map(|it| with_key_store(it)),
+    );
+    let access = own.fold(arguments.common.access(), Access::forbid_path);
+    let access = files.fold(access, |access, it| access.trust(it.config.clone()));
+    match arguments.signed_only {
+        true => access.need_signatures(),
+        false => access,
+    }
+}
+
 fn check_exposure(address: SocketAddr, guard: &Guard, has_tls: bool) -> Result<(), Failure> {
     match guard {
         _ if address.ip().is_loopback() => {}
         Guard::Local => {
             let message = format!("everybody who reaches {address} could control the connectors");
             return Err(Failure::usage(message)
-                .next("add --password-file FILE, or accept that with --allow-anonymous"));
+                .next("add --password-file FILE, set OTTLA_CONNECT_PASSWORD, or accept that with --allow-anonymous"));
         }
         Guard::Users(_) if !has_tls => {
             tracing::warn!("passwords reach {address} unencrypted; add --tls-config")

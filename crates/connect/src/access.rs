@@ -4,13 +4,31 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-/// What connectors may use. The default allows no path, no variable, and every host.
+pub(crate) use secrets::Binding;
+pub use secrets::Keys;
+
+use crate::Config;
+
+mod secrets;
+
+/// What connectors may use. The default allows no path, no variable, and every host. It has no key, so
+/// configurations are stored as they are.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Access {
     paths: Vec<PathBuf>,
-    variables: Vec<String>,
+    /// The worker's own secrets.
+    forbidden: Vec<PathBuf>,
+    /// Files and variables with secrets, each with the hosts that may get them.
+    secret_paths: Vec<(PathBuf, Option<String>)>,
+    variables: Vec<(String, Option<String>)>,
     hosts: Vec<String>,
+    /// The secrets of the connector that has this copy.
+    bindings: Vec<Binding>,
+    /// The configurations that the operator has written.
+    files: Vec<Arc<Config>>,
+    keys: Option<Arc<dyn Keys>>,
+    needs_signatures: bool,
     machine: Option<Arc<dyn Machine>>,
 }
 
@@ -24,6 +42,11 @@ pub trait Machine: Send + Sync + 'static {
     /// # Errors
     /// Those of the operating system.
     fn real_path(&self, path: &Path) -> io::Result<PathBuf>;
+
+    /// When a file was last written, in microseconds since 1970.
+    fn modified_us(&self, _path: &Path) -> Option<u64> {
+        None
+    }
 }
 
 impl Access {
@@ -39,9 +62,9 @@ impl Access {
         self
     }
 
-    /// Allows an environment variable. A `*` at the end stands for any text.
-    pub fn allow_variable(mut self, name: impl Into<String>) -> Access {
-        self.variables.push(name.into());
+    /// Keeps a file or a folder from all connectors, also if it is within an allowed folder.
+    pub fn forbid_path(mut self, path: impl Into<PathBuf>) -> Access {
+        self.forbidden.push(path.into());
         self
     }
 
@@ -57,19 +80,37 @@ impl Access {
     /// Sentences that say why the path is not allowed.
     pub fn path(&self, path: impl AsRef<Path>) -> Result<PathBuf, String> {
         let path = path.as_ref();
-        let real = |path: &Path| match &self.machine {
-            Some(machine) => machine.real_path(path).ok(),
-            None => Some(path.to_owned()),
+        let real = self.real(path).filter(|it| self.is_within(it, &self.paths));
+        let secret_paths = self.secret_paths.iter().map(|it| &it.0);
+        let path = path.display();
+        match real {
+            Some(real) if self.is_within(&real, secret_paths.chain(&self.forbidden)) => Err(
+                format!("The path {path} is for secrets, so no connector may copy or change it."),
+            ),
+            Some(real) => Ok(real),
+            None => Err(format!(
+                "The path {path} is not allowed. Start the workers with --allow-path and its folder."
+            )),
+        }
+    }
+
+    /// The path without links and without `..`.
+    pub(crate) fn real(&self, path: &Path) -> Option<PathBuf> {
+        let real = match &self.machine {
+            Some(machine) => machine.real_path(path).ok()?,
+            None => path.to_owned(),
         };
-        let is_allowed = |path: &PathBuf| {
-            let mut allowed = self.paths.iter().filter_map(|it| real(it));
-            !path.components().any(|it| it == Component::ParentDir)
-                && allowed.any(|it| path.starts_with(it))
-        };
-        real(path).filter(is_allowed).ok_or_else(|| {
-            let path = path.display();
-            format!("The path {path} is not allowed. Start the workers with --allow-path and its folder.")
-        })
+        (!real.components().any(|it| it == Component::ParentDir)).then_some(real)
+    }
+
+    fn is_within<'a>(&self, real: &Path, places: impl IntoIterator<Item = &'a PathBuf>) -> bool {
+        let mut places = places.into_iter().filter_map(|it| self.real(it));
+        places.any(|it| real.starts_with(it))
+    }
+
+    /// See [`Machine::modified_us`].
+    pub(crate) fn modified_us(&self, path: &Path) -> Option<u64> {
+        self.machine.as_ref()?.modified_us(path)
     }
 
     /// Checks the name or the address of a host.
@@ -77,17 +118,12 @@ impl Access {
     /// # Errors
     /// Sentences that say why the host is not allowed.
     pub fn host(&self, host: &str) -> Result<(), String> {
-        let name = host.trim_matches(['[', ']']).to_ascii_lowercase();
-        let matches = |allowed: &String| match allowed.strip_prefix('*') {
-            Some(end) => name.ends_with(end),
-            None => name == allowed.trim_matches(['[', ']']),
-        };
-        if self.hosts.is_empty() || self.hosts.iter().any(matches) {
-            return Ok(());
+        if !self.hosts.is_empty() && !self.hosts.iter().any(|it| is_host(it, host)) {
+            return Err(format!(
+                "The host {host} is not allowed. Start the workers with --allow-host {host}."
+            ));
         }
-        Err(format!(
-            "The host {host} is not allowed. Start the workers with --allow-host {host}."
-        ))
+        self.bindings.iter().try_for_each(|it| it.check(host))
     }
 
     /// Checks the path of a `file:` URL, or the host of any other.
@@ -116,23 +152,14 @@ impl Access {
             _ => self.host(address),
         }
     }
+}
 
-    /// The value of an allowed environment variable.
-    ///
-    /// # Errors
-    /// Sentences that say that the variable is not allowed, or not set.
-    pub fn variable(&self, name: &str) -> Result<String, String> {
-        let matches = |allowed: &String| match allowed.strip_suffix('*') {
-            Some(start) => name.starts_with(start),
-            None => name == allowed,
-        };
-        if !self.variables.iter().any(matches) {
-            return Err(format!(
-                "The variable {name} is not allowed. Start the workers with --allow-env {name}."
-            ));
-        }
-        (self.machine.as_ref().and_then(|it| it.variable(name)))
-            .ok_or_else(|| format!("The variable {name} is not set for this worker."))
+/// A `*` at the start of `pattern`, which is in lower case, stands for any text.
+fn is_host(pattern: &str, host: &str) -> bool {
+    let name = host.trim_matches(['[', ']']).to_ascii_lowercase();
+    match pattern.strip_prefix('*') {
+        Some(end) => name.ends_with(end),
+        None => name == pattern.trim_matches(['[', ']']),
     }
 }
 

@@ -21,6 +21,7 @@ mod access;
 mod api;
 mod connectors;
 mod kind;
+mod loggers;
 mod pipeline;
 mod plain;
 mod plan;
@@ -31,7 +32,7 @@ mod trial;
 pub mod verify;
 mod worker;
 
-pub use access::{Access, Machine};
+pub use access::{Access, Keys, Machine};
 pub use api::connector::{Claim, Connector, Description};
 pub use api::context::{Context, Report, Resources};
 pub use api::sink::{
@@ -48,6 +49,7 @@ pub use connect_data::{
     Settings, Str, Struct, Type, Value,
 };
 pub use env::Env;
+pub use loggers::{LogLevel, Loggers};
 pub use rest::{BODY_BYTES_MAX, Body, Response};
 pub use serde_json::{Value as Json, json};
 pub use trial::{TrialError, TrialLimits, TrialStep};

@@ -8,20 +8,22 @@ use std::time::Duration;
 use client::admin::NewTopic;
 use client::table::{Table, TableError, TableOptions};
 use client::{Client, Producer};
-use connect_data::settings::suggestion;
+use connect_data::settings::{Note, suggestion};
 use connect_data::{Converter, Part, Plugin, Plugins, Predicate, Transform};
 use env::{Clock, Either, Env, Spawner, Task, race, watch};
 use tokio::sync::Notify;
 
 use crate::connectors::{FileSink, FileSource, Generator};
 use crate::kind::Kind;
-use crate::plan::Plan;
+use crate::plan::{Layout, Plan, secret_files, secrets};
 use crate::run::progress::Progress;
-use crate::store::{Configs, SourceOffsets, Statuses, TaskId};
-use crate::{Access, Config, Mistakes, Resources, Response, Sink, Source, Str, rest, run};
+use crate::store::{Configs, SourceOffsets, Statuses, Stored, TaskId};
+use crate::{Access, Config, Loggers, Mistakes, Resources, Response, Sink, Source, Str, rest, run};
 
 /// A worker loads each of its topics when it starts, and only closed segments are compacted.
 const SEGMENT_BYTES: u32 = 4 << 20;
+const IN_CLEAR_TEXT: &str = "This secret is in the topic of configurations in clear text. Change the connector, or \
+                             start all workers with the same --key-file.";
 
 /// The connectors and other plugins that a worker has.
 #[must_use]
@@ -30,6 +32,7 @@ pub struct Worker<E: Env> {
     pub(crate) plugins: Plugins,
     pub(crate) resources: Resources,
     pub(crate) access: Access,
+    pub(crate) loggers: Loggers,
 }
 
 /// How a worker takes part in its cluster.
@@ -80,6 +83,7 @@ impl<E: Env> Default for Worker<E> {
             plugins: Plugins::standard(),
             resources: Resources::default(),
             access: Access::default(),
+            loggers: Loggers::default(),
         };
         (empty.source::<FileSource<E>>())
             .sink::<FileSink<E>>()
@@ -135,7 +139,13 @@ impl<E: Env> Worker<E> {
         self
     }
 
-    /// Validates the configuration of a connector, without a connection to any system.
+    /// Sets the loggers whose levels the REST API shows and changes.
+    pub fn loggers(mut self, loggers: Loggers) -> Self {
+        self.loggers = loggers;
+        self
+    }
+
+    /// Validates a configuration that the operator has written, without a connection to any system.
     ///
     /// # Errors
     /// All mistakes.
@@ -168,7 +178,10 @@ impl<E: Env> Worker<E> {
         let (stop, is_stopping) = watch::channel(false);
         let (ended, has_ended) = watch::channel(false);
         let work = run::until_stopped(shared.clone(), is_stopping);
-        let task = env.spawner().spawn("connect", work);
+        let levels = crate::loggers::follow(shared.clone());
+        let task = env.spawner().spawn("connect", async {
+            race(work, levels).await;
+        });
         env.spawner().spawn("connect", async move {
             task.ended().await;
             ended.send_replace(true);
@@ -178,6 +191,20 @@ impl<E: Env> Worker<E> {
             stop: Arc::new(stop),
             has_ended,
         })
+    }
+
+    /// `None` if the connector has the current key, or cannot get it.
+    fn sealed_anew(&self, stored: &Stored) -> Option<Stored> {
+        let (keys, opened) = (self.access.keys()?, stored.open_to_run(&self.access).ok()?);
+        if stored.seal.as_ref().is_some_and(|it| keys.is_current(it)) {
+            return None;
+        }
+        let (layout, _) = Layout::of(self, &opened.config).ok()?;
+        let mut new = stored.clone();
+        new.masks.extend(secrets::masks(&layout, &opened.config));
+        new.config = opened.config;
+        new.close(&self.access, opened.author).ok()?;
+        Some(new)
     }
 
     /// Finds a connector as Java does: by its class, without the package, or also without `Connector`.
@@ -273,6 +300,35 @@ impl<E: Env> Running<E> {
         SourceOffsets::check_topic(&mut admin, shared.options.topic("offsets")).await
     }
 
+    /// Encrypts and signs all stored connectors with the current key, if all workers share it. The tasks go on.
+    /// A worker that needs signatures adds none.
+    ///
+    /// # Errors
+    /// The brokers do not respond in time, or refuse.
+    pub async fn seal_all(&self) -> Result<(), TableError> {
+        let Shared {
+            configs, worker, ..
+        } = &*self.shared;
+        if !worker.access.keys().is_some_and(|it| it.is_shared()) {
+            return Ok(());
+        }
+        for (name, stored) in configs.read(|it| it.connectors.clone()) {
+            if worker.sealed_anew(&stored).is_none() {
+                continue;
+            }
+            let decide = || {
+                std::future::ready(configs.read(|configs| {
+                    let new = (configs.connectors.get(&name)).and_then(|it| worker.sealed_anew(it));
+                    let entries = new.map(|it| configs.put(&name, Some(&it)));
+                    (entries.unwrap_or_default(), ())
+                }))
+            };
+            configs.update(decide).await?;
+            tracing::info!(connector = name, "stored a connector with the current key");
+        }
+        Ok(())
+    }
+
     /// Ends the tasks in an orderly way, and leaves the group.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
@@ -287,6 +343,32 @@ impl<E: Env> Running<E> {
 }
 
 impl<E: Env> Shared<E> {
+    /// Validates a stored connector on this worker.
+    pub async fn plan(&self, stored: &Stored) -> Result<Plan<'_, E>, Mistakes> {
+        let opened = stored.open_to_run(&self.worker.access)?;
+        let (worker, options) = (&self.worker, &self.options);
+        Plan::written_by(opened.author, &self.env, worker, options, &opened.config).await
+    }
+
+    /// As [`Shared::plan`], with the checks that depend on other connectors' secrets.
+    pub async fn plan_task(&self, id: &TaskId, stored: &Stored) -> Result<Plan<'_, E>, Mistakes> {
+        // The same version can have got another seal since the task was assigned.
+        let newest = (self.configs).read(|it| it.connectors.get(&id.connector).cloned());
+        let newest = newest.filter(|it| it.version == stored.version);
+        let stored = newest.as_deref().unwrap_or(stored);
+        let mut plan = self.plan(stored).await?;
+        let config = stored.open(&self.worker.access)?;
+        let exposed = secret_files::exposed_by(self, &id.connector, &config);
+        plan.redactor.mistakes(exposed).or(())?;
+        if stored.seal.is_none() && self.worker.access.keys().is_some() {
+            let (layout, _) = Layout::of(&self.worker, &stored.config)?;
+            let in_clear = secrets::masks(&layout, &stored.config).into_keys();
+            plan.notes
+                .extend(in_clear.map(|it| Note::new(it, IN_CLEAR_TEXT)));
+        }
+        Ok(plan)
+    }
+
     pub async fn sleep(&self, duration: Duration) {
         let clock = self.env.clock();
         clock.sleep_until(clock.mono().after(duration)).await;

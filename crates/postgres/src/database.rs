@@ -53,7 +53,9 @@ pub(crate) fn settings() -> [Setting; 12] {
             .default(5432)
             .reaches(Reach::Port),
         Setting::string(NAME, "The name of the database.").required(),
-        Setting::string(USER, "The role to log in as.").required(),
+        Setting::string(USER, "The role to log in as.")
+            .required()
+            .login(),
         Setting::password(PASSWORD, "The password of the role."),
         Setting::string(
             TLS_MODE,
@@ -68,12 +70,13 @@ pub(crate) fn settings() -> [Setting; 12] {
             "verify-full",
         ])
         .notes(&["allow"], "The connector tries TLS first, as with prefer.")
-        .default("prefer"),
-        Setting::string(AUTHORITIES, "A PEM file with the trusted authorities.")
-            .reaches(Reach::Path),
+        .default("prefer")
+        // It decides which servers get the password, so a change needs the password again, as that of a port does.
+        .reaches(Reach::Port),
+        Setting::string(AUTHORITIES, "A PEM file with the trusted authorities.").certificate_file(),
         Setting::string(CERTIFICATE, "A PEM file with the client's certificate.")
-            .reaches(Reach::Path),
-        Setting::string(KEY, "A PEM file with the client's key.").reaches(Reach::Path),
+            .certificate_file(),
+        Setting::string(KEY, "A PEM file with the client's key.").key_file(),
         Setting::password(
             "database.sslpassword",
             "It must be empty, because the key must not be encrypted.",
@@ -133,6 +136,11 @@ pub(crate) fn blame(failure: &Failure) -> Mistakes {
         _ => HOST,
     };
     Mistakes::of(setting, failure)
+}
+
+/// Whether a TLS connection proves who the server is. With `verify-ca` alone, any public certificate passes.
+pub(crate) fn verifies_server(settings: &Settings) -> bool {
+    settings.string(TLS_MODE) == "verify-full" || settings.optional(AUTHORITIES).is_some()
 }
 
 /// `None` if the connection shall not try TLS.

@@ -1,5 +1,6 @@
 //! The converters that need no other system.
 
+pub(crate) mod binary;
 mod bytes;
 mod header;
 mod json;
@@ -13,6 +14,7 @@ use crate::{Converter, Definition, Part, Plugin, Setting};
 
 pub(crate) fn all() -> Vec<Plugin<dyn Converter, Part>> {
     let others = [
+        binary::plugin(),
         bytes::plugin(),
         string::plugin(),
         json::plugin(),

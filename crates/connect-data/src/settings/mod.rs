@@ -16,32 +16,23 @@
 //! ```
 
 mod mistakes;
+mod names;
 mod setting;
 mod values;
 
 use std::collections::BTreeMap;
 
 pub use mistakes::{Mistake, Mistakes, suggestion};
-pub use setting::{Expansion, Kind, Reach, Setting};
+pub use names::looks_secret;
+pub use setting::{Credential, Expansion, Kind, Reach, Setting};
 pub use values::Settings;
 
 /// Settings as the user wrote them.
 pub type Config = BTreeMap<String, String>;
 
-/// The parts of names that make the value of a harmless setting a secret.
-const SECRET_WORDS: [&str; 8] = [
-    "password",
-    "secret",
-    "token",
-    "jaas",
-    "credential",
-    "user.info",
-    ".key",
-    "url",
-];
-
 /// The settings that a plugin takes. Each works, is [harmless](Definition::harmless), or is
-/// [refused with a reason](Definition::lacks). Any other setting is a mistake.
+/// [refused with a reason](Definition::lacks). Any other setting is a mistake, unless the definition
+/// [ignores it](Definition::ignoring_unknown).
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Definition {
@@ -49,6 +40,8 @@ pub struct Definition {
     lacking: Vec<(&'static str, &'static str)>,
     /// Each as a string, and as a password.
     harmless: Vec<[Setting; 2]>,
+    /// What stands for each unknown setting that is accepted: a string, and a password.
+    unknown: Option<[Setting; 2]>,
 }
 
 /// A remark about a valid setting, such as that it has no effect.
@@ -59,6 +52,14 @@ pub struct Note {
     pub setting: String,
     /// Whole sentences.
     pub message: String,
+}
+
+impl Note {
+    /// A note about `setting`.
+    pub fn new(setting: impl Into<String>, message: impl Into<String>) -> Note {
+        let (setting, message) = (setting.into(), message.into());
+        Note { setting, message }
+    }
 }
 
 impl Definition {
@@ -94,6 +95,14 @@ impl Definition {
         self
     }
 
+    /// Accepts unknown settings with a note, because Java's plugins ignore them. So each setting that Java's
+    /// plugin reads must work, be harmless or be refused. A misspelt password, TLS setting, mask or filter stays
+    /// a mistake, because ignoring it would reveal data.
+    pub fn ignoring_unknown(mut self) -> Definition {
+        self.unknown = Some([Setting::string("", ""), Setting::password("", "")]);
+        self
+    }
+
     /// Changes a setting that is defined, such as its default for another class name.
     ///
     /// # Panics
@@ -114,8 +123,17 @@ impl Definition {
     #[must_use]
     pub fn find(&self, name: &str) -> Option<&Setting> {
         match self.look_up(name) {
-            Found::Working(setting) | Found::Harmless(setting) => Some(setting),
+            Found::Working(it) | Found::Harmless(it) | Found::Ignored(it) => Some(it),
             Found::Lacking(_) | Found::Nothing => None,
+        }
+    }
+
+    /// The setting that `name` belongs to, if the plugin can read it.
+    #[must_use]
+    pub fn working(&self, name: &str) -> Option<&Setting> {
+        match self.look_up(name) {
+            Found::Working(setting) => Some(setting),
+            _ => None,
         }
     }
 
@@ -126,6 +144,10 @@ impl Definition {
             let message = match self.look_up(name) {
                 Found::Working(setting) => setting.note(text)?.to_owned(),
                 Found::Harmless(it) => format!("This setting has no effect. {}", it.doc),
+                Found::Ignored(_) => format!(
+                    "This setting is unknown. It has no effect, as in Java.{}",
+                    suggestion(name, self.settings.iter().map(|it| it.name))
+                ),
                 Found::Lacking(_) | Found::Nothing => return None,
             };
             let setting = name.clone();
@@ -156,7 +178,7 @@ impl Definition {
                     attempted.push(setting);
                     self.read(setting, name, text, &mut settings)
                 }
-                Found::Harmless(_) => Ok(()),
+                Found::Harmless(_) | Found::Ignored(_) => Ok(()),
                 Found::Lacking(advice) => Err(format!(
                     "Java's Connect has this setting, but Ottla does not. {advice}"
                 )),
@@ -217,20 +239,27 @@ impl Definition {
             let names = std::iter::once(&it.name).chain(&it.aliases);
             names.map(move |name| (*name, Found::Working(it)))
         });
-        let is_secret = SECRET_WORDS.iter().any(|it| name.contains(it));
+        let is_secret = looks_secret(name);
         let harmless = self.harmless.iter().map(|it| &it[usize::from(is_secret)]);
         let all = working
             .chain(harmless.map(|it| (it.name, Found::Harmless(it))))
             .chain(self.lacking.iter().map(|it| (it.0, Found::Lacking(it.1))));
-        (all.filter(|(pattern, _)| covers(pattern, name)))
-            .min_by_key(|(pattern, _)| std::cmp::Reverse(pattern.len()))
-            .map_or(Found::Nothing, |(_, found)| found)
+        let longest = (all.filter(|(pattern, _)| covers(pattern, name)))
+            .min_by_key(|(pattern, _)| std::cmp::Reverse(pattern.len()));
+        match (longest, &self.unknown) {
+            (Some((_, found)), _) => found,
+            (None, Some(unknown)) if !names::looks_protective(name, &self.settings) => {
+                Found::Ignored(&unknown[usize::from(is_secret)])
+            }
+            (None, _) => Found::Nothing,
+        }
     }
 }
 
 enum Found<'a> {
     Working(&'a Setting),
     Harmless(&'a Setting),
+    Ignored(&'a Setting),
     Lacking(&'static str),
     Nothing,
 }
@@ -328,6 +357,37 @@ mod tests {
 mode: Ottla does not support this value. It needs Java.
 server: This setting contradicts address. Remove one of them."
         );
+    }
+
+    #[test]
+    fn unknown_settings_can_be_ignored_unless_they_protect_data() {
+        let definition = Definition::new([
+            Setting::int("batch.size", ""),
+            Setting::password("database.password", ""),
+            Setting::string("database.sslmode", ""),
+            Setting::list("table.exclude.list", ""),
+            Setting::list("field.mask.", ""),
+        ])
+        .lacks(&["signal."], "Remove it.")
+        .ignoring_unknown();
+        let config = |name: &str| Config::from([(name.to_owned(), "1".to_owned())]);
+        assert!(definition.parse(&config("batch.sise")).is_ok());
+        assert_eq!(
+            definition.notes(&config("batch.sise"))[0].message,
+            "This setting is unknown. It has no effect, as in Java. Did you mean batch.size?"
+        );
+        assert_eq!(definition.find("apiToken").unwrap().kind, Kind::Password);
+        assert!(definition.working("apiToken").is_none());
+        for name in [
+            "database.psasword",
+            "db.Password",
+            "database.slmode",
+            "table.exlude.list",
+            "field.maks.with.5.chars",
+            "signal.topic",
+        ] {
+            assert!(definition.parse(&config(name)).is_err(), "{name}");
+        }
     }
 
     #[test]

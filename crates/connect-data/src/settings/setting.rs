@@ -19,6 +19,8 @@ pub struct Setting {
     pub choices: &'static [&'static str],
     /// What the value names outside the worker.
     pub reach: Option<Reach>,
+    /// Which part it has in a login to another system.
+    pub credential: Option<Credential>,
     /// Further names, such as older spellings.
     pub aliases: Vec<&'static str>,
     range: (i64, i64),
@@ -56,6 +58,18 @@ pub enum Reach {
     Port,
     /// A URL, or several with commas. `file:` names a path. Any other scheme names a host.
     Url,
+}
+
+/// The part that a setting has in a login to another system, other than that of a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Credential {
+    /// See [`Setting::login`].
+    Login,
+    /// See [`Setting::key_file`].
+    KeyFile,
+    /// See [`Setting::certificate_file`].
+    CertificateFile,
 }
 
 impl Setting {
@@ -98,6 +112,7 @@ impl Setting {
             is_required: false,
             choices: &[],
             reach: None,
+            credential: None,
             range: (i64::MIN, i64::MAX),
             check: None,
             aliases: Vec::new(),
@@ -141,6 +156,25 @@ impl Setting {
     pub fn reaches(mut self, reach: Reach) -> Setting {
         self.reach = Some(reach);
         self
+    }
+
+    /// States that the value is sent only to the other system, as the name of a user is. Users of the REST API
+    /// can then fill it from a variable or a file, as they can a password. In a URL, that holds behind the host.
+    pub fn login(mut self) -> Setting {
+        self.credential = Some(Credential::Login);
+        self
+    }
+
+    /// States that the value is the path of a file with a secret. No other connector may copy that file.
+    pub fn key_file(mut self) -> Setting {
+        self.credential = Some(Credential::KeyFile);
+        self.reaches(Reach::Path)
+    }
+
+    /// States that the value is the path of a file with certificates. No other connector may change that file.
+    pub fn certificate_file(mut self) -> Setting {
+        self.credential = Some(Credential::CertificateFile);
+        self.reaches(Reach::Path)
     }
 
     /// Adds a further name, such as an older spelling. The plugin reads the value under the first name.

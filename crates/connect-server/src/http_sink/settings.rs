@@ -29,16 +29,17 @@ pub(super) fn definition() -> Definition {
         Setting::string(URL, "The URL. Its path and its query can have placeholders such as ${topic}, ${key} and ${value.FIELD}.")
             .required()
             .reaches(Reach::Url)
+            .login()
             .check(check_url),
         Setting::string("request.method", "The method of the requests.")
             .one_of(&["POST", "PUT", "PATCH"])
             .default("POST"),
         Setting::password(HEADERS, "A header of each request, such as headers.Authorization. It can have placeholders.")
             .check(check_header_value),
-        Setting::string(USER, "The user for HTTP Basic."),
+        Setting::string(USER, "The user for HTTP Basic.").login(),
         Setting::password(PASSWORD, "The password of that user."),
         Setting::string(AUTHORITIES, "A PEM file with the authorities to trust. The default is those of the machine.")
-            .reaches(Reach::Path),
+            .certificate_file(),
         Setting::string(ON_NULL, "Whether a tombstone is skipped, becomes a DELETE, or is a bad record.")
             .one_of(&["ignore", "delete", "fail"])
             .default("ignore"),

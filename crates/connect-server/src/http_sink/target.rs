@@ -46,7 +46,7 @@ impl Target {
         let unusable = |why: String| Mistakes::of(AUTHORITIES, why);
         let path = settings.optional(AUTHORITIES).filter(|it| !it.is_empty());
         let path = path
-            .map(|it| context.access().path(it))
+            .map(|it| context.access().secret_path(it))
             .transpose()
             .map_err(unusable)?;
         let client = pki::web::client(path.as_deref())

@@ -2,7 +2,6 @@
 
 use env::Env;
 
-use super::Plan;
 use crate::kind::Kind;
 use crate::store::Target;
 use crate::worker::Shared;
@@ -31,8 +30,9 @@ pub(crate) async fn conflicts<E: Env>(
         {
             continue;
         }
-        let other = Plan::new(&shared.env, &shared.worker, &shared.options, &stored.config);
-        let Ok(other) = other.await else { continue };
+        let Ok(other) = shared.plan(&stored).await else {
+            continue;
+        };
         let theirs = (other.kind.claims)(&other.context);
         for claim in claims
             .iter()

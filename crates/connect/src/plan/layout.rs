@@ -1,7 +1,7 @@
 //! Divides a configuration into the sections of the connector, its converters, transforms and predicates.
 
-use connect_data::settings::Note;
-use connect_data::{Converter, Part, Plugin, Predicate, Transform};
+use connect_data::settings::{Note, looks_secret};
+use connect_data::{Converter, DELEGATE, Part, Plugin, Predicate, Transform};
 use env::Env;
 
 use super::common;
@@ -22,10 +22,22 @@ pub(crate) struct Layout<'w, E: Env> {
     pub own: Section,
     /// In the order of [`Part`].
     pub converters: [Option<(Section, &'w Plugin<dyn Converter, Part>)>; 3],
+    /// The second converter of each `BinaryDataConverter`.
+    pub delegates: [Option<(Section, &'w Plugin<dyn Converter, Part>)>; 3],
     pub transforms: Vec<(Section, &'w Plugin<dyn Transform>)>,
     pub predicates: Vec<(Section, &'w Plugin<dyn Predicate>)>,
     /// The prefixes of sections whose plugin is unknown, so that their settings cannot be checked.
     pub broken: Vec<String>,
+    /// It stands for a comment that hides a secret, such as `#database.password`.
+    secret_comment: Setting,
+}
+
+/// Java's plugins ignore unknown settings, so the files that were written for them can have some.
+fn for_class(definition: Definition, class: Option<&str>) -> Definition {
+    match class.is_some_and(|it| it.contains('.')) {
+        true => definition.ignoring_unknown(),
+        false => definition,
+    }
 }
 
 /// JSON has no comments, so people write them as settings.
@@ -59,6 +71,14 @@ impl<'w, E: Env> Layout<'w, E> {
                 &[],
             )
         });
+        let delegates = converters.each_ref().map(|converter| {
+            let (section, _) = converter.as_ref()?;
+            section.definition.working(DELEGATE)?;
+            let setting = format!("{}{DELEGATE}", section.prefix);
+            let class = finder.config.get(&setting).map(|it| it.trim());
+            let plugin = plugins.converter(class.filter(|it| !it.is_empty())?);
+            finder.section(&setting, format!("{setting}."), plugin, &[])
+        });
         let transforms = finder.list("transforms", &common::transform_settings(), |it| {
             plugins.transform(it)
         });
@@ -70,12 +90,14 @@ impl<'w, E: Env> Layout<'w, E> {
             config: finder.config,
             own: Section {
                 prefix: String::new(),
-                definition: common::definition(kind),
+                definition: for_class(common::definition(kind), class),
             },
             converters,
+            delegates,
             transforms,
             predicates,
             broken: finder.broken,
+            secret_comment: Setting::password("", ""),
         };
         Ok((layout, finder.mistakes))
     }
@@ -83,6 +105,7 @@ impl<'w, E: Env> Layout<'w, E> {
     pub fn sections(&self) -> impl Iterator<Item = &Section> {
         std::iter::once(&self.own)
             .chain(self.converters.iter().flatten().map(|it| &it.0))
+            .chain(self.delegates.iter().flatten().map(|it| &it.0))
             .chain(self.transforms.iter().map(|it| &it.0))
             .chain(self.predicates.iter().map(|it| &it.0))
     }
@@ -109,12 +132,20 @@ impl<'w, E: Env> Layout<'w, E> {
 
     /// The definition of a setting, by its full name.
     pub fn setting(&self, name: &str) -> Option<&Setting> {
-        let section = self.section_of(name)?;
+        let Some(section) = self.section_of(name) else {
+            return (is_comment(name) && looks_secret(name)).then_some(&self.secret_comment);
+        };
         section.definition.find(&name[section.prefix.len()..])
     }
 
+    /// As [`Layout::setting`] with the prefix of the section, but only if a plugin reads the setting.
+    pub fn working(&self, name: &str) -> Option<(&str, &Setting)> {
+        let Section { prefix, definition } = self.section_of(name)?;
+        Some((prefix, definition.working(&name[prefix.len()..])?))
+    }
+
     fn section_of(&self, name: &str) -> Option<&Section> {
-        if is_comment(name) && self.own.definition.find(name).is_none()
+        if is_comment(name) && self.own.definition.working(name).is_none()
             || self.broken.iter().any(|it| name.starts_with(it))
         {
             return None;
@@ -186,6 +217,9 @@ impl Finder {
                         &["plugin.version"],
                         "A worker has one version of each plugin.",
                     );
+                // A default converter counts as a part of its connector.
+                let class = (self.config.get(setting)).or(self.config.get("connector.class"));
+                let definition = for_class(definition, class.map(String::as_str));
                 Some((Section { prefix, definition }, plugin))
             }
             Err(why) => {

@@ -1,19 +1,23 @@
 //! Turns the configuration of a connector into all that a task needs, or into all its mistakes.
 //!
 //! [`Layout`] finds the plugin that each setting belongs to. [`variables`] replaces `${env:..}` and
-//! `${file:..}`. [`secrets`] keeps passwords out of responses and messages.
+//! `${file:..}`. [`secrets`] keeps passwords out of responses and messages, and [`secret_files`] keeps files
+//! with secrets from connectors that copy files.
 
 pub(crate) mod claims;
 mod common;
 mod ignored;
 mod layout;
+pub(crate) mod secret_files;
 pub(crate) mod secrets;
 mod topic_creation;
-mod variables;
+pub(crate) mod variables;
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
-use connect_data::settings::{Kind as SettingKind, Note};
+use connect_data::settings::{Credential, Kind as SettingKind, Note};
 use connect_data::{Part, Plugin};
 use env::Env;
 
@@ -22,9 +26,10 @@ pub(crate) use layout::{Layout, Section};
 use secrets::Redactor;
 pub(crate) use topic_creation::TopicCreation;
 
+use crate::access::Binding;
 use crate::kind::{Kind, Role};
 use crate::pipeline::{Condition, Named, Pipeline, Step};
-use crate::{Access, Config, Context, Mistakes, Options, Reach, Settings, Worker};
+use crate::{Access, Config, Context, Mistakes, Options, Reach, Setting, Settings, Worker};
 
 /// A valid configuration.
 pub(crate) struct Plan<'w, E: Env> {
@@ -36,9 +41,29 @@ pub(crate) struct Plan<'w, E: Env> {
     pub notes: Vec<Note>,
 }
 
+/// Who has written a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Author {
+    /// Whoever starts the worker, and so knows its variables and files anyway.
+    Operator,
+    /// A user of the REST API, who must not learn them.
+    User,
+}
+
 impl<'w, E: Env> Plan<'w, E> {
-    /// Checks all that needs no connection to another system. No mistake quotes a secret.
+    /// [`Plan::written_by`] the operator.
     pub async fn new(
+        env: &E,
+        worker: &'w Worker<E>,
+        options: &Options,
+        config: &Config,
+    ) -> Result<Plan<'w, E>, Mistakes> {
+        Plan::written_by(Author::Operator, env, worker, options, config).await
+    }
+
+    /// Checks all that needs no connection to another system. No mistake quotes a secret.
+    pub async fn written_by(
+        author: Author,
         env: &E,
         worker: &'w Worker<E>,
         options: &Options,
@@ -47,16 +72,21 @@ impl<'w, E: Env> Plan<'w, E> {
         let (layout, mistakes) = Layout::of(worker, config)?;
         let mut reader = Reader {
             access: &worker.access,
+            author,
+            bindings: BTreeMap::new(),
             config: layout.config.clone(),
             unresolved: Vec::new(),
             mistakes,
             redactor: Redactor::default(),
         };
-        reader.resolve(env).await;
+        reader.resolve(env, &layout).await;
         let settings = reader.own_settings(&layout, options);
         let pipeline = reader.pipeline(&layout);
         let Reader {
-            mistakes, redactor, ..
+            mistakes,
+            redactor,
+            mut bindings,
+            ..
         } = reader;
         let (Some(settings), Some(pipeline), true) = (settings, pipeline, mistakes.is_empty())
         else {
@@ -70,7 +100,7 @@ impl<'w, E: Env> Plan<'w, E> {
             task_count: (layout.kind.task_count)(&settings, tasks_max).clamp(1, tasks_max),
             settings: Arc::new(settings),
             is_trial: false,
-            access: worker.access.clone(),
+            access: (worker.access).bound_by(bindings.remove("").unwrap_or_default()),
             resources: worker.resources.clone(),
             report: Arc::default(),
         };
@@ -87,6 +117,9 @@ impl<'w, E: Env> Plan<'w, E> {
 /// Reads the sections of a configuration, and collects their mistakes and secrets.
 struct Reader<'a> {
     access: &'a Access,
+    author: Author,
+    /// The variables and files that each section uses, by its prefix.
+    bindings: BTreeMap<String, Vec<Binding>>,
     config: Config,
     /// The settings whose variables cannot be replaced. Their other mistakes would only follow from that.
     unresolved: Vec<String>,
@@ -95,17 +128,66 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    async fn resolve<E: Env>(&mut self, env: &E) {
-        for (name, value) in &mut self.config {
+    async fn resolve<E: Env>(&mut self, env: &E, layout: &Layout<'_, E>) {
+        for (name, value) in &layout.config {
+            let Some((prefix, setting)) = layout.working(name) else {
+                continue;
+            };
             if name == "name" {
                 continue;
             }
-            match variables::replace(env, self.access, value, &mut self.redactor).await {
-                Ok(replaced) => *value = replaced,
+            match self.replace(env, prefix, setting, value).await {
+                Ok(replaced) => drop(self.config.insert(name.clone(), replaced)),
                 Err(message) => {
                     self.mistakes.add(name, message);
                     self.unresolved.push(name.clone());
                 }
+            }
+        }
+    }
+
+    async fn replace<E: Env>(
+        &mut self,
+        env: &E,
+        prefix: &str,
+        setting: &Setting,
+        text: &str,
+    ) -> Result<String, String> {
+        if self.author == Author::User {
+            variables::check_stays_secret(setting, text)?;
+        }
+        let (replaced, bindings) =
+            variables::replace(env, self.access, text, &mut self.redactor).await?;
+        (bindings.into_iter()).try_for_each(|it| self.bind(prefix, it))?;
+        Ok(replaced)
+    }
+
+    fn bind(&mut self, prefix: &str, binding: Binding) -> Result<(), String> {
+        if self.author == Author::User {
+            self.access.check_is_bound(&binding)?;
+        }
+        (self.bindings.entry(prefix.to_owned()).or_default()).push(binding);
+        Ok(())
+    }
+
+    /// Checks what a valid setting names outside the worker.
+    fn check_setting(
+        &mut self,
+        prefix: &str,
+        setting: &Setting,
+        value: &str,
+    ) -> Result<(), String> {
+        match setting.credential {
+            _ if value.is_empty() => Ok(()),
+            Some(Credential::KeyFile) => {
+                let (_, binding) = self.access.bound_path(Path::new(value))?;
+                binding.map_or(Ok(()), |it| self.bind(prefix, it))
+            }
+            Some(Credential::CertificateFile) => self.access.secret_path(value).map(drop),
+            _ if setting.reach.is_none() => Ok(()),
+            _ => {
+                let bindings = self.bindings.get(prefix).cloned().unwrap_or_default();
+                check_reach(&self.access.bound_by(bindings), setting.reach, value)
             }
         }
     }
@@ -117,10 +199,11 @@ impl Reader<'_> {
         let written = config
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        for (name, value) in written.chain(settings.given()) {
-            let Some(setting) = section.definition.find(name) else {
-                continue;
-            };
+        let find = |(name, value)| Some((name, section.definition.find(name)?, value));
+        let mut all = Vec::from_iter(written.chain(settings.given()).filter_map(find));
+        // The key files come first, because they limit the hosts.
+        all.sort_by_key(|(_, setting, _)| setting.credential != Some(Credential::KeyFile));
+        for (name, setting, value) in all {
             if setting.kind == SettingKind::Password {
                 self.redactor.hide(value.trim(), secrets::MASK);
             }
@@ -129,7 +212,8 @@ impl Reader<'_> {
             }
             let name = settings.spelling(name);
             let is_valid = mistakes.0.iter().all(|it| it.setting != name);
-            if is_valid && let Err(why) = check_reach(self.access, setting.reach, value.trim()) {
+            if is_valid && let Err(why) = self.check_setting(&section.prefix, setting, value.trim())
+            {
                 mistakes.add(name, why);
             }
         }
@@ -181,7 +265,12 @@ impl Reader<'_> {
     fn pipeline<E: Env>(&mut self, layout: &Layout<'_, E>) -> Option<Pipeline> {
         let [key, value, header] = [Part::Key, Part::Value, Part::Header].map(|part| {
             let converter = layout.converters[part as usize].as_ref()?;
-            Some(self.make(layout, converter, part)?.0)
+            let made = self.make(layout, converter, part);
+            let Some(delegate) = &layout.delegates[part as usize] else {
+                return Some(made?.0);
+            };
+            let plugin = connect_data::with_delegate(self.make(layout, delegate, part)?.0.plugin);
+            Some(Named { plugin, ..made?.0 })
         });
         let predicates: Vec<_> = (layout.predicates.iter())
             .map(|predicate| Some(self.make(layout, predicate, ())?.0))
@@ -239,7 +328,6 @@ impl Reader<'_> {
 fn check_reach(access: &Access, reach: Option<Reach>, value: &str) -> Result<(), String> {
     let mut items = value.split(',').map(str::trim);
     match reach {
-        _ if value.is_empty() => Ok(()),
         None | Some(Reach::Port) => Ok(()),
         Some(Reach::Path) => access.path(value).map(drop),
         Some(Reach::Host) => items.try_for_each(|host| access.host(host)),

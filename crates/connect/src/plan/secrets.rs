@@ -1,15 +1,17 @@
 //! Keeps secrets out of responses and messages, and restores them when a user sends a mask back.
 
-use connect_data::settings::Kind;
+use connect_data::settings::{Credential, Kind};
 use env::Env;
 
 use super::Layout;
-use super::variables::is_placeholder;
+use super::variables::{self, is_placeholder};
 use crate::{Config, Error, Mistakes, Reach, Setting};
 
 pub(crate) const MASK: &str = "********";
 /// A shorter text would be found in too many words. It is hidden only where a message quotes it.
 const FOUND_ANYWHERE_BYTES_MIN: usize = 4;
+/// Shorter values in the query of a URL are common words, and stay in messages.
+const TOKEN_BYTES_MIN: usize = 8;
 
 /// What responses show in place of each value that contains a secret.
 pub(crate) fn masks<E: Env>(layout: &Layout<'_, E>, config: &Config) -> Config {
@@ -30,8 +32,38 @@ pub(crate) fn mask(setting: &Setting, value: &str) -> String {
             shown = shown.replace(&format!(":{password}@"), &format!(":{MASK}@"));
             shown = shown.replace(&format!("word={password}"), &format!("word={MASK}"));
         }
+        if let Some((start, query)) = split_at_query(&shown) {
+            let masked = query.split('&').map(|it| match split_parameter(it) {
+                (name, value) if is_literal(value) => format!("{name}{MASK}"),
+                _ => it.to_owned(),
+            });
+            shown = format!("{start}?{}", Vec::from_iter(masked).join("&"));
+        }
     }
     shown
+}
+
+/// Any parameter can be a token, except those of JDBC, whose names are known.
+fn split_at_query(url: &str) -> Option<(&str, &str)> {
+    (url.split_once('?')).filter(|_| !url.trim_start().starts_with("jdbc:"))
+}
+
+/// The name with its `=`, and the value. A parameter without a name is all value.
+fn split_parameter(parameter: &str) -> (&str, &str) {
+    let is_named = |end: &usize| !parameter[*end..].trim_matches('=').is_empty();
+    let end = parameter.find('=').map(|it| it + 1);
+    parameter.split_at(end.filter(is_named).unwrap_or(0))
+}
+
+/// Whether `value` is more than one placeholder of the worker or of a plugin.
+fn is_literal(value: &str) -> bool {
+    let is_one = value.starts_with("${") && value.find('}') == Some(value.len() - 1);
+    !value.is_empty() && !is_one
+}
+
+fn values_in_query(url: &str) -> impl Iterator<Item = &str> {
+    let query = split_at_query(url).map_or("", |(_, query)| query);
+    query.split('&').map(|it| split_parameter(it).1)
 }
 
 /// Those in a login, and those in a parameter, as JDBC has them.
@@ -67,7 +99,9 @@ pub(crate) fn unmask<E: Env>(
                 restored.push(name.clone());
             }
             _ if *value == MASK && setting.kind == Kind::Password
-                || passwords_in_urls(value).any(|it| it == MASK) =>
+                || passwords_in_urls(value).any(|it| it == MASK)
+                || setting.reach == Some(Reach::Url)
+                    && values_in_query(value).any(|it| it == MASK) =>
             {
                 mistakes.add(
                     name,
@@ -77,14 +111,7 @@ pub(crate) fn unmask<E: Env>(
             _ => {}
         }
     }
-    let is_target = |name: &str| {
-        let reach = layout.setting(name).and_then(|it| it.reach);
-        name == "connector.class" || matches!(reach, Some(Reach::Host | Reach::Port | Reach::Url))
-    };
-    let mut names = config.keys().chain(stored.keys());
-    if let Some(changed) =
-        names.find(|name| is_target(name) && config.get(*name) != stored.get(*name))
-    {
+    if let Some(changed) = changed_target(layout, config, stored) {
         for name in restored {
             mistakes.add(
                 name,
@@ -93,6 +120,45 @@ pub(crate) fn unmask<E: Env>(
         }
     }
     mistakes
+}
+
+/// A setting that differs, and that says which system gets the secrets, or how that system is recognized.
+fn changed_target<'a, E: Env>(
+    layout: &Layout<'_, E>,
+    new: &'a Config,
+    old: &'a Config,
+) -> Option<&'a String> {
+    let is_target = |name: &str| {
+        name == "connector.class"
+            || layout.setting(name).is_some_and(|it| match it.reach {
+                Some(Reach::Path) => it.credential.is_some(),
+                other => other.is_some(),
+            })
+    };
+    let mut names = new.keys().chain(old.keys());
+    names.find(|name| is_target(name) && new.get(*name) != old.get(*name))
+}
+
+/// Whether `new` sends the same variables and files to the same systems as `old`, and shows them nowhere.
+pub(crate) fn has_same_secrets<E: Env>(layout: &Layout<'_, E>, new: &Config, old: &Config) -> bool {
+    let is_kept = |(name, value): (&String, &String)| {
+        layout.working(name).is_none_or(|(_, setting)| {
+            old.get(name) == Some(value) && variables::check_stays_secret(setting, value).is_ok()
+        })
+    };
+    let mut with_placeholders = new.iter().filter(|(_, it)| variables::has_any(it));
+    new == old || changed_target(layout, new, old).is_none() && with_placeholders.all(is_kept)
+}
+
+/// Whether a configuration takes anything from the worker's variables or from its files with secrets.
+pub(crate) fn uses_worker_secrets<E: Env>(layout: &Layout<'_, E>, config: &Config) -> bool {
+    let has_key_file = |section: &super::Section| {
+        let part = layout.part(config, section);
+        let (settings, _) = section.definition.parse_partly(&part, &[]);
+        let mut given = (settings.given()).filter_map(|(name, _)| section.definition.find(name));
+        given.any(|it| it.credential == Some(Credential::KeyFile))
+    };
+    config.values().any(|it| variables::has_any(it)) || layout.sections().any(has_key_file)
 }
 
 /// Removes the secrets of one configuration from messages.
@@ -120,7 +186,9 @@ impl Redactor {
     }
 
     pub fn hide_logins(&mut self, urls: &str) {
-        passwords_in_urls(urls).for_each(|password| self.hide(password, MASK));
+        let tokens =
+            values_in_query(urls).filter(|it| it.len() >= TOKEN_BYTES_MIN && is_literal(it));
+        (passwords_in_urls(urls).chain(tokens)).for_each(|secret| self.hide(secret, MASK));
     }
 
     /// One pass, so that a replacement is not searched again.
@@ -164,6 +232,18 @@ mod tests {
         assert_eq!(
             mask(&url, "jdbc:postgresql://a/b?password=p;w&user=u"),
             "jdbc:postgresql://a/b?password=********&user=u"
+        );
+    }
+
+    #[test]
+    fn the_values_in_a_query_are_masked() {
+        let url = Setting::string("url", "").reaches(Reach::Url);
+        assert_eq!(
+            mask(
+                &url,
+                "https://a/b?sig=x=&id=${key}&t=${env:T}&u=x${key}&dG9rZW4="
+            ),
+            "https://a/b?sig=********&id=${key}&t=${env:T}&u=********&********"
         );
     }
 

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use types::mutant;
 
 use super::{Handled, Object, Query, Response, apply, find, not_found, parse, status};
-use crate::plan::{Layout, Plan, claims, secrets};
-use crate::store::{Stored, Target, TaskId, encode};
+use crate::plan::{Author, Layout, Plan, claims, secret_files, secrets};
+use crate::store::{Opened, Stored, Target, TaskId, encode};
 use crate::worker::Shared;
 use crate::{Config, Json, Mistakes, json};
 
@@ -124,9 +124,14 @@ async fn store<E: Env>(
                 ),
             ));
         }
+        let old = seen.as_ref().map(|it| it.unseal(&shared.worker.access));
+        let old = old.and_then(Result::ok);
         // A worker stores its files at each start. The other system's trouble must not keep it from running.
-        let connects = seen.as_ref().is_none_or(|it| it.config != config);
-        let new = validate(shared, config, seen.as_deref(), initial, connects).await?;
+        let connects = old.as_ref().is_none_or(|it| it.config != config);
+        let target = seen.as_ref().map_or(initial, |it| it.target);
+        let (mut new, author) = validate(shared, config, old.as_ref(), target, connects).await?;
+        let is_same = old.as_ref().is_some_and(|it| it.config == new.config);
+        let is_sealed_anew = seal(shared, &mut new, author, seen.as_deref().zip(old.as_ref()))?;
         if encode(&new).len() > STORED_BYTES_MAX {
             return Err(Response::error(
                 413,
@@ -136,14 +141,17 @@ async fn store<E: Env>(
         let decide = || {
             std::future::ready(shared.configs.read(|configs| {
                 let old = configs.connectors.get(name);
-                let is_as_seen = old.map(|it| &it.config) == seen.as_ref().map(|it| &it.config);
+                let is_as_seen = old.map(|it| (&it.config, &it.seal))
+                    == seen.as_ref().map(|it| (&it.config, &it.seal));
                 if !is_as_seen && !mutant!("connect-change-overwrites-a-concurrent-one") {
                     return (Vec::new(), None);
                 }
-                if let Some(old) =
-                    old.filter(|it| it.config == new.config && it.task_count == new.task_count)
-                {
-                    return (Vec::new(), Some(Response::json(200, info(name, old))));
+                if let Some(old) = old.filter(|it| is_same && it.task_count == new.task_count) {
+                    let entries = match is_sealed_anew {
+                        true => configs.put(name, Some(&old.with_settings_of(&new))),
+                        false => Vec::new(),
+                    };
+                    return (entries, Some(Response::json(200, info(name, old))));
                 }
                 let stored = Stored {
                     version: configs.next_version,
@@ -162,29 +170,85 @@ async fn store<E: Env>(
     }
 }
 
-/// All checks. With `connects`, also those that need the other system.
+/// Encrypts the secrets of `new`. Returns whether that is a reason to store it even with the settings of `old`.
+fn seal<E: Env>(
+    shared: &Shared<E>,
+    new: &mut Stored,
+    author: Author,
+    old: Option<(&Stored, &Opened)>,
+) -> Handled<bool> {
+    let access = &shared.worker.access;
+    let Some(keys) = access.keys() else {
+        return Ok(false);
+    };
+    let (layout, _) = Layout::of(&shared.worker, &new.config)?;
+    let needs_signature = keys.is_shared()
+        || access.needs_signatures()
+        || author == Author::Operator && secrets::uses_worker_secrets(&layout, &new.config);
+    if !needs_signature && new.masks.is_empty() {
+        return Ok(false);
+    }
+    let is_file = access.files().any(|it| *it == new.config);
+    match new.close(access, author) {
+        Ok(()) => {}
+        Err(_) if is_file => return Ok(false),
+        Err(why) => {
+            let setting = new.masks.keys().next().map_or("name", String::as_str);
+            let message = format!("The connector cannot be stored safely. {why}");
+            return Err(Mistakes::of(setting, message).into());
+        }
+    }
+    // Secrets in clear text stay so while nothing changes, because other workers may lack this key.
+    Ok(old.is_some_and(|(stored, opened)| match opened.signer {
+        Some(signer) => signer != author,
+        None => needs_signature || stored.withheld().next().is_some(),
+    }))
+}
+
+/// All checks. With `connects`, also those that need the other system. The result has its secrets in clear text.
 pub(super) async fn validate<E: Env>(
     shared: &Shared<E>,
     mut config: Config,
-    old: Option<&Stored>,
+    old: Option<&Opened>,
     target: Target,
     connects: bool,
-) -> Result<Stored, Mistakes> {
-    let (layout, _) = Layout::of(&shared.worker, &config)?;
+) -> Result<(Stored, Author), Mistakes> {
+    let Shared {
+        env,
+        worker,
+        options,
+        ..
+    } = shared;
+    let (layout, _) = Layout::of(worker, &config)?;
     let mut mistakes = secrets::unmask(
         &layout,
         &mut config,
         old.map_or(&Config::new(), |it| &it.config),
     );
-    let plan = match Plan::new(&shared.env, &shared.worker, &shared.options, &config).await {
+    // A user may change the other settings of the operator's connector.
+    let is_operators = worker.access.files().any(|it| *it == config)
+        || old.is_some_and(|it| {
+            it.author == Author::Operator && secrets::has_same_secrets(&layout, &config, &it.config)
+        });
+    let author = match is_operators {
+        true => Author::Operator,
+        false => Author::User,
+    };
+    let plan = match Plan::written_by(author, env, worker, options, &config).await {
         Ok(plan) => mistakes.or(plan)?,
         Err(more) => {
             mistakes.add_all("", more);
             return Err(mistakes);
         }
     };
-    if connects && old.map_or(target, |it| it.target) != Target::Stopped {
-        let conflicts = claims::conflicts(shared, plan.kind, &plan.context, None).await;
+    if connects {
+        let name = plan.context.name();
+        let mut conflicts = secret_files::exposed_by(shared, name, &config);
+        conflicts.add_all("", secret_files::exposed_to_others(shared, name, &config));
+        if target != Target::Stopped {
+            let claimed = claims::conflicts(shared, plan.kind, &plan.context, None).await;
+            conflicts.add_all("", claimed);
+        }
         plan.redactor.mistakes(conflicts).or(())?;
     }
     // A system that does not respond shows no mistake. The tasks will retry it.
@@ -196,17 +260,18 @@ pub(super) async fn validate<E: Env>(
         }
         false => None,
     };
-    plan.redactor
-        .mistakes(plan.context.settings().respell(found.unwrap_or_default()))
-        .or(Stored {
-            masks: secrets::masks(&layout, &config),
-            config,
-            is_source: plan.kind.is_source(),
-            target,
-            task_count: plan.context.task_count(),
-            version: 0,
-            restarts: BTreeMap::new(),
-        })
+    let stored = Stored {
+        masks: secrets::masks(&layout, &config),
+        config,
+        seal: None,
+        is_source: plan.kind.is_source(),
+        target,
+        task_count: plan.context.task_count(),
+        version: 0,
+        restarts: BTreeMap::new(),
+    };
+    let found = plan.context.settings().respell(found.unwrap_or_default());
+    plan.redactor.mistakes(found).or((stored, author))
 }
 
 pub(super) async fn aim<E: Env>(shared: &Shared<E>, name: &str, target: Target) -> Handled {
@@ -272,7 +337,7 @@ pub(super) async fn delete<E: Env>(shared: &Shared<E>, name: &str) -> Handled {
             "the list of a deleted connector's topics remains"
         );
     }
-    let plan = Plan::new(&shared.env, &shared.worker, &shared.options, &old.config).await;
+    let plan = shared.plan(&old).await;
     let note = plan.ok().and_then(|plan| {
         let note = (plan.kind.note_on_deletion)(plan.context.settings())?;
         Some(plan.redactor.text(&note))

@@ -3,6 +3,7 @@
 //! Any worker answers any request by itself. Responses never contain a secret.
 
 mod connectors;
+mod loggers;
 mod metrics;
 mod offsets;
 mod plugins;
@@ -183,6 +184,9 @@ async fn route<E: Env>(
         ("PUT", ["connector-plugins", class, "config", "validate"]) => {
             plugins::validate(shared, class, body).boxed()
         }
+        ("GET", ["admin", "loggers"]) => ready(Ok(loggers::list(shared))),
+        ("GET", ["admin", "loggers", name]) => ready(loggers::show(shared, name)),
+        ("PUT", ["admin", "loggers", name]) => loggers::set(shared, name, query, body).boxed(),
         _ => ready(Err(refuse(path))),
     };
     handler.await
@@ -195,6 +199,8 @@ fn refuse(path: &[&str]) -> Response {
         }
         ["connectors", _, "tasks" | "status" | "topics"]
         | ["connectors", _, "tasks", _, "status"] => "GET",
+        ["admin", "loggers"] => "GET",
+        ["admin", "loggers", _] => "GET, PUT",
         ["connectors"] => "GET, POST",
         ["connectors", _] => "GET, DELETE",
         ["connectors", _, "config"] => "GET, PUT, PATCH",

@@ -11,7 +11,6 @@ use serde::Deserialize;
 
 use super::{Handled, Object, Response, find, not_found, parse};
 use crate::kind::{Role, SinkKind, SinkOffsets, SourceKind};
-use crate::plan::Plan;
 use crate::run::sink::group_id;
 use crate::run::source::take_over;
 use crate::store::{SourceOffsets, Stored, Target, TaskId};
@@ -88,7 +87,7 @@ async fn change<E: Env>(
     changes: Option<Vec<Change>>,
 ) -> Handled<()> {
     let stored = stopped(shared, name).await?;
-    let plan = Plan::new(&shared.env, &shared.worker, &shared.options, &stored.config).await?;
+    let plan = shared.plan(&stored).await?;
     let (kind, context) = (plan.kind, plan.context);
     let refuse = |error: Error| {
         let status = if error.kind() == ErrorKind::Retriable {

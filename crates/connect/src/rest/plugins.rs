@@ -74,14 +74,9 @@ pub(super) async fn validate<E: Env>(shared: &Shared<E>, class: &str, body: &[u8
         Some(name) => find(shared, name).await?,
         None => None,
     };
-    let validated = connectors::validate(
-        shared,
-        config.clone(),
-        old.as_deref(),
-        Target::Running,
-        true,
-    )
-    .await;
+    let target = old.as_ref().map_or(Target::Running, |it| it.target);
+    let old = old.and_then(|it| it.unseal(&shared.worker.access).ok());
+    let validated = connectors::validate(shared, config.clone(), old.as_ref(), target, true).await;
     let mistakes = validated.err().unwrap_or_default().0;
     let notes = layout.notes();
     let mut names: Vec<String> = Vec::new();
@@ -97,7 +92,7 @@ pub(super) async fn validate<E: Env>(shared: &Shared<E>, class: &str, body: &[u8
     let others = config.keys().chain(mistakes.iter().map(|it| &it.setting));
     names.extend(others.filter(|it| listed.insert((*it).clone())).cloned());
     let entry = |name: &String| {
-        // The value of an unknown setting is not shown: it can be a password under a misspelt name.
+        // The value of a refused setting is not shown: it can be a password under a misspelt name.
         let setting = layout.setting(name);
         let value = setting.and_then(|it| {
             layout

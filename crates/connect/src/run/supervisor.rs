@@ -13,7 +13,7 @@ use super::placement::Slots;
 use super::progress::Progress;
 use super::{Stop, lock, sink, source};
 use crate::kind::Role;
-use crate::plan::{Plan, claims};
+use crate::plan::claims;
 use crate::store::{State, Stored, Target, TaskId};
 use crate::worker::Shared;
 use crate::{Error, ErrorKind, Result};
@@ -178,14 +178,8 @@ impl<E: Env> Assigned<E> {
 
     /// Runs the task once, until it fails or is told to stop.
     async fn attempt(&self, pause_max: &mut Duration) -> Result<()> {
-        let Shared {
-            env,
-            worker,
-            options,
-            ..
-        } = &*self.shared;
         let work = async {
-            let plan = Plan::new(env, worker, options, &self.stored.config).await;
+            let plan = self.shared.plan_task(&self.id, &self.stored).await;
             let mut plan = plan.map_err(|it| {
                 Error::fatal(format!(
                     "the configuration is invalid on this worker:\n{it}"

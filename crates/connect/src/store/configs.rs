@@ -7,7 +7,7 @@ use client::table::{self, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::{decode, encode};
-use crate::{Config, ConsumerRecord};
+use crate::{Config, ConsumerRecord, LogLevel};
 
 #[derive(Default)]
 pub(crate) struct Configs {
@@ -15,14 +15,20 @@ pub(crate) struct Configs {
     task_sets: BTreeMap<String, TaskSet>,
     /// It is higher than every stored version, also that of a deleted connector.
     pub next_version: i64,
+    /// The levels that users have set for all workers, each with the offset of its record.
+    pub log_levels: BTreeMap<String, (i64, LogLevel)>,
 }
 
 /// A connector.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stored {
+    /// It has the masks in place of the secrets, unless it was stored without a key. See [`Stored::open`].
     pub config: Config,
     /// What responses show in place of secrets. A worker that lacks the plugin could not tell.
     pub masks: Config,
+    /// The encrypted secrets. It also signs `config`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seal: Option<String>,
     pub is_source: bool,
     pub target: Target,
     pub task_count: usize,
@@ -55,12 +61,14 @@ pub(crate) struct TaskSet {
 enum Key {
     Connector(String),
     Tasks(String),
+    Logger(String),
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Content {
     Tasks(TaskSet),
+    Level(LogLevel),
     Connector(serde_json::Value),
 }
 
@@ -81,6 +89,10 @@ impl Configs {
             entries.push(TaskSet { count, ..set }.entry(name));
         }
         entries
+    }
+
+    pub fn put_log_level(logger: &str, level: LogLevel) -> Entry {
+        Entry::put(encode(&Key::Logger(logger.to_owned())), encode(&level))
     }
 
     /// A restored topic has lower offsets than the versions in it, so the offset alone is not enough.
@@ -121,6 +133,16 @@ impl Stored {
             .collect()
     }
 
+    /// This version, with the same settings under the seal of `other`. Its tasks need not start again.
+    pub fn with_settings_of(&self, other: &Stored) -> Stored {
+        Stored {
+            config: other.config.clone(),
+            masks: other.masks.clone(),
+            seal: other.seal.clone(),
+            ..self.clone()
+        }
+    }
+
     pub fn type_name(&self) -> &'static str {
         if self.is_source { "source" } else { "sink" }
     }
@@ -148,6 +170,9 @@ impl table::State for Configs {
             Some((Key::Tasks(name), Some(Content::Tasks(set)))) => {
                 self.pass(set.fenced_before);
                 self.task_sets.insert(name, set);
+            }
+            Some((Key::Logger(name), Some(Content::Level(level)))) => {
+                self.log_levels.insert(name, (record.offset.0, level));
             }
             _ => {}
         }

@@ -2,12 +2,14 @@
 
 mod configs;
 mod offsets;
+mod seal;
 mod statuses;
 
 use std::fmt;
 
 pub(crate) use configs::{Configs, Stored, Target, TaskSet};
 pub(crate) use offsets::SourceOffsets;
+pub(crate) use seal::Opened;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 pub(crate) use statuses::{State, Status, StatusKey, Statuses};

@@ -93,8 +93,14 @@ impl Connection {
         let offers_scram = data.split(|it| *it == 0).any(|it| it == SCRAM.as_bytes());
         match method {
             0 => return Ok(()),
-            3 if is_encrypted => {
+            3 if is_encrypted && database::verifies_server(settings) => {
                 frontend::password_message(password()?.as_bytes(), &mut self.output)?
+            }
+            3 => {
+                return Err(Failure::fatal(format_args!(
+                    "the server asks for a plain password, which only a verified server with TLS gets. Set \
+                     {TLS_MODE}=verify-full or database.sslrootcert, or choose scram-sha-256 in pg_hba.conf"
+                )));
             }
             5 => {
                 let salt = data.try_into().map_err(|_| Malformed)?;
@@ -108,8 +114,7 @@ impl Connection {
             10 if offers_scram => self.scram(password()?, nonce).await?,
             _ => {
                 return Err(Failure::fatal(
-                    "the server asks for a plain password without TLS, or for a method that this \
-                     connector lacks. Choose scram-sha-256 in pg_hba.conf",
+                    "the server asks for a method that this connector lacks. Choose scram-sha-256 in pg_hba.conf",
                 ));
             }
         }
