@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use connect::Result;
 
 use super::ledger::Entry;
-use super::snapshot::Listed;
+use super::survey::Place;
 use crate::pgoutput::Relation;
 use crate::wire::Connection;
 
@@ -35,12 +35,14 @@ pub(super) struct Column {
     pub default: Option<String>,
     /// The place in the key.
     key_rank: Option<u32>,
-    /// Whether `>` agrees with `ORDER BY` for this column of the key. For `citext` that depends on the search path.
+    /// Whether the key's index is in the order of `>` and `ORDER BY` for this column.
     pub is_comparable: bool,
+    /// The schema with the operators of the key's index for this column, as an identifier.
+    operators: Option<String>,
     /// Whether the old row of a change has it.
     pub is_identity: bool,
     pub type_name: String,
-    number: i16,
+    pub number: i16,
     is_deferrable: bool,
 }
 
@@ -56,22 +58,44 @@ pub(super) enum Type {
     Other,
 }
 
-/// The table as a snapshot reads it.
-pub(super) async fn define_listed(session: &mut Connection, table: &Listed) -> Result<Definition> {
-    let present = columns(session, table.oid).await?;
-    let columns = Vec::from_iter(
-        present
-            .iter()
-            .filter(|it| table.columns.contains(&it.number))
-            .cloned(),
-    );
+impl Definition {
+    /// The type and the modifier with which a result describes a column.
+    pub fn kind(&self, column: &Column) -> (u32, i32) {
+        let mut kind = (column.type_oid, column.modifier);
+        while let Some(Type::Domain(oid, modifier)) = self.types.get(&kind.0) {
+            kind = (*oid, *modifier);
+        }
+        kind
+    }
+}
+
+impl Column {
+    /// An operator of the key's index in SQL. The search path lacks those of types such as `citext`.
+    pub fn operator(&self, name: &str) -> String {
+        match self.operators.as_deref() {
+            None | Some("pg_catalog") => name.to_owned(),
+            Some(schema) => format!("OPERATOR({schema}.{name})"),
+        }
+    }
+}
+
+/// The present table, with the columns of `entry` that it still has.
+pub(super) async fn define_surveyed(
+    session: &mut Connection,
+    oid: u32,
+    place: &Place,
+    entry: &Entry,
+) -> Result<Definition> {
+    let present = columns(session, oid).await?;
+    let is_published = |column: &&Column| entry.shape.columns.iter().any(|it| it.number == column.number);
+    let columns = Vec::from_iter(present.iter().filter(is_published).cloned());
     let key = key(&present)
         .into_iter()
         .map(|part| columns.iter().position(|it| it.number == part.number));
     Ok(Definition {
-        oid: table.oid,
-        schema: table.schema.clone(),
-        name: table.name.clone(),
+        oid,
+        schema: place.schema.clone(),
+        name: place.name.clone(),
         // A part of a key is not unique, so there is none unless all its columns are published.
         key: key.collect::<Option<_>>().unwrap_or_default(),
         is_key_deferrable: false,
@@ -173,15 +197,19 @@ fn key(present: &[Column]) -> Vec<&Column> {
 /// Without a table as its argument, `pg_get_expr` takes no lock.
 async fn columns(session: &mut Connection, table: u32) -> Result<Vec<Column>> {
     let sql = format!(
-        "WITH key AS (SELECT indkey, indclass, indnkeyatts, indimmediate FROM pg_index \
+        "WITH key AS (SELECT indkey, indclass, indoption, indcollation, indnkeyatts, indimmediate FROM pg_index \
            WHERE indrelid = {table} AND (indisprimary OR indisreplident) ORDER BY indisreplident DESC LIMIT 1) \
          SELECT attname, atttypid, atttypmod, attnotnull, CASE attgenerated WHEN '' THEN pg_get_expr(adbin, 0) END, rank, \
-           opcnamespace = 'pg_catalog'::regnamespace AND typtype IN ('b', 'e') AND typelem = 0, attnum, \
-           NOT indimmediate, typname \
+           opcdefault AND indoption[rank] = 0 AND indcollation[rank] = attcollation AND oprname = '>' \
+             AND (base.typtype = 'b' OR t.typtype = 'e') AND base.typelem = 0 AND base.typname NOT LIKE 'reg%', attnum, \
+           NOT indimmediate, t.typname, oprnamespace::regnamespace \
          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
+         JOIN pg_type base ON base.oid = CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.oid END \
          LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
          LEFT JOIN (key CROSS JOIN generate_series(0, indnkeyatts - 1) rank) ON indkey[rank] = attnum \
          LEFT JOIN pg_opclass o ON o.oid = indclass[rank] \
+         LEFT JOIN pg_operator greater ON greater.oid = (SELECT amopopr FROM pg_amop \
+           WHERE (amopfamily, amoplefttype, amoprighttype, amopstrategy) = (opcfamily, opcintype, opcintype, 5)) \
          WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
     let mut columns = Vec::new();
@@ -197,6 +225,7 @@ async fn columns(session: &mut Connection, table: u32) -> Result<Vec<Column>> {
             number: row.get(7)?,
             is_deferrable: row.is_true(8),
             type_name: row.get(9)?,
+            operators: row.optional(10).map(str::to_owned),
             is_identity: false,
         });
     }

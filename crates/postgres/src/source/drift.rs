@@ -1,9 +1,9 @@
 //! Finds the changes of rows that the WAL does not show, by comparing the ledger with a survey and with the
 //! descriptions of tables in the stream. It does no I/O.
 //!
-//! Rows that a topic lacks, or has with other values, get a snapshot. Rows that a topic has and the table lacks
-//! become a doubt, because their keys are gone. Where the catalog leaves it open what has happened, the worse
-//! case counts.
+//! Rows that a topic lacks, or has with other values, get a snapshot. The keys of rows that a topic has and the
+//! table lacks are gone, so a truncation comes before that snapshot. Where the settings allow none, they become a
+//! doubt. Where the catalog leaves it open what has happened, the worse case counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +17,6 @@ use crate::pgoutput::Relation;
 const GONE_MAX: usize = 1000;
 const NAMES_MAX: usize = 200;
 const TEXTS: [u32; 2] = [25, 1043];
-/// `int2`, `int4`, `int8` and `numeric`.
-const NUMBERS: [u32; 4] = [21, 23, 20, 1700];
 pub(super) const KEY_CHANGED: &str =
     "Its key has changed, so the topic keeps the old rows under their old keys.";
 const ACCEPT: &str = "Setting skipped.operations=t accepts that for all tables.";
@@ -44,8 +42,7 @@ pub(super) fn adopt(ledger: &mut Ledger, offset: &mut Offset, options: &Options,
     for (oid, table) in &survey.tables {
         ledger.edit(*oid, |entry| {
             describe(entry, options, survey, *oid, table);
-            let copies = offset.snapshot.is_some() && options.copies(&entry.name);
-            (entry.wanted, entry.copying) = (None, copies.then(Want::default));
+            (entry.wanted, entry.copying) = (None, None);
         });
     }
     note_survey(offset, survey);
@@ -64,7 +61,7 @@ pub(super) fn reconcile(
         .as_deref()
         .and_then(|it| publication_gap(it, &survey.publication.version));
     if gap.is_some() {
-        offset.last_commit = None;
+        (offset.last_commit, offset.quiet_from) = (None, None);
     }
     for oid in ledger.select(|it| !it.is_gone) {
         if !survey.tables.contains_key(&oid) {
@@ -82,8 +79,9 @@ pub(super) fn reconcile(
                 let is_complete = is_new && table.is_born_published && gap.is_none();
                 // The rows of a new table are changes, which also a connector without snapshots must read.
                 if !is_complete && (is_new || options.copies(&entry.name)) {
-                    let cause = "It has joined the tables that are read.".to_owned();
-                    entry.want(Want { cause, condition: None, is_ordered: true });
+                    entry.want(Want::ordered("It has joined the tables that are read.", None));
+                } else if is_complete && options.announces && options.can_clear(&entry.name) {
+                    entry.want(Want::announcement());
                 }
                 return;
             }
@@ -96,10 +94,7 @@ pub(super) fn reconcile(
                 entry.note_gap(options, "It has left the publication for a while, or got another filter there.");
             }
             if topic != entry.topic {
-                entry.refresh(options, "It has a new topic.", None);
-                if entry.written.contains(&entry.topic) {
-                    entry.keep_surplus("It has returned to an earlier topic, which keeps the rows that were deleted meanwhile.");
-                }
+                note_other_topic(entry, options, "It has returned to an earlier topic, which keeps the rows that were deleted meanwhile.");
             }
             let is_rewritten = compare_columns(entry, options, &before);
             compare_leaves(entry, options, &before, (survey, oid), probes, is_rewritten);
@@ -120,10 +115,7 @@ pub(super) fn inspect(entry: &mut Entry, options: &Options, relation: &Relation<
         return entry.note_gap(options, "It has had a name that the filters leave out.");
     }
     if options.names.topic(relation.schema, relation.name) != entry.topic {
-        entry.refresh(options, "It has a new topic.", None);
-        if entry.written.contains(&entry.topic) {
-            entry.keep_surplus("It has had another name for a while, and its topic keeps the rows that were deleted in that time.");
-        }
+        note_other_topic(entry, options, "It has had another name for a while, and its topic keeps the rows that were deleted in that time.");
     }
     let (columns, mut last) = (entry.shape.columns.clone(), 0);
     for old in &relation.columns {
@@ -138,8 +130,7 @@ pub(super) fn inspect(entry: &mut Entry, options: &Options, relation: &Relation<
         if !is_same {
             entry.refresh(
                 options,
-                format!("Its column {} was altered.", old.name),
-                None,
+                &format!("Its column {} was altered.", old.name),
             );
         }
     }
@@ -147,8 +138,7 @@ pub(super) fn inspect(entry: &mut Entry, options: &Options, relation: &Relation<
         if relation.columns.iter().all(|it| it.name != new.name) {
             entry.refresh(
                 options,
-                format!("Its column {} was added with a default.", new.name),
-                None,
+                &format!("Its column {} was added with a default.", new.name),
             );
         }
     }
@@ -185,6 +175,7 @@ pub(super) fn note_passed(
 pub(super) fn note_skipped_truncation(entry: &mut Entry, options: &Options) {
     if !options.accepts_removals {
         entry.keep_surplus(
+            options,
             "It was truncated, and its topic keeps the old rows. With skipped.operations=none, a truncation gets an event. \
              Setting skipped.operations=t accepts that it gets none.",
         );
@@ -195,13 +186,13 @@ pub(super) fn note_skipped_truncation(entry: &mut Entry, options: &Options) {
 pub(super) fn confirm_suspicion(entry: &mut Entry, options: &Options) {
     entry.is_suspect = false;
     if !options.accepts_removals {
-        entry.keep_surplus("It or one of its partitions was truncated outside the publication, or was unlogged for a while. The topic keeps the rows that were removed.");
+        entry.keep_surplus(options, "It or one of its partitions was truncated outside the publication, or was unlogged for a while. The topic keeps the rows that were removed.");
     }
-    entry.refresh(options, "Its rows were replaced outside the WAL.", None);
+    entry.refresh(options, "Its rows were replaced outside the WAL.");
 }
 
 /// Finds the tables whose topics have the rows of an earlier table. Returns those that share one at present.
-pub(super) fn compare_topics(ledger: &mut Ledger) -> Vec<(u32, u32)> {
+pub(super) fn compare_topics(ledger: &mut Ledger, options: &Options) -> Vec<(u32, u32)> {
     let (mut owners, mut shared, mut inherited) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (oid, entry) in ledger.iter().filter(|(_, it)| !it.is_gone) {
         shared.extend(owners.insert(&entry.topic, oid).map(|first| (first, oid)));
@@ -219,7 +210,7 @@ pub(super) fn compare_topics(ledger: &mut Ledger) -> Vec<(u32, u32)> {
     for (earlier, heir, topic) in inherited {
         ledger.edit(earlier, |it| it.written.retain(|it| *it != topic));
         ledger.edit(heir, |it| {
-            it.expect_surplus(&format!(
+            it.expect_surplus(options, &format!(
                 "Its topic {topic} also has the rows of an earlier table."
             ))
         });
@@ -238,6 +229,16 @@ pub(super) fn forget_gone(ledger: &mut Ledger) {
             .map(|(oid, _)| *oid),
     ) {
         ledger.remove(oid);
+    }
+}
+
+/// `surplus` is the cause if the table's present topic has older records of it.
+fn note_other_topic(entry: &mut Entry, options: &Options, surplus: &str) {
+    if options.copies(&entry.name) {
+        entry.want(Want::needed("It has a new topic.", None));
+    }
+    if entry.written.contains(&entry.topic) {
+        entry.keep_surplus(options, surplus);
     }
 }
 
@@ -273,7 +274,8 @@ fn publication_gap(before: &str, now: &str) -> Option<&'static str> {
 }
 
 fn leave(entry: &mut Entry, options: &Options, survey: &Survey, oid: u32) {
-    (entry.is_gone, entry.wanted, entry.is_suspect) = (true, None, false);
+    (entry.is_gone, entry.is_suspect) = (true, false);
+    (entry.wanted, entry.copying) = (None, None);
     entry.missing.clear();
     entry.surplus.clear();
     match survey.classes.get(&oid) {
@@ -291,7 +293,7 @@ fn leave(entry: &mut Entry, options: &Options, survey: &Survey, oid: u32) {
                 class.full_name()
             ),
         ),
-        Some(_) => entry.expect_surplus(
+        Some(_) => entry.doubt(
             "It is no longer published under its own name, so its topic gets no more changes.",
         ),
     }
@@ -299,7 +301,7 @@ fn leave(entry: &mut Entry, options: &Options, survey: &Survey, oid: u32) {
 
 fn note_removal(entry: &mut Entry, options: &Options, what: &str) {
     if !options.accepts_removals {
-        entry.expect_surplus(&format!("{what}, and the topic keeps its rows. {ACCEPT}"));
+        entry.doubt(&format!("{what}, and the topic keeps its rows. {ACCEPT}"));
     }
 }
 
@@ -344,16 +346,16 @@ fn compare_columns(entry: &mut Entry, options: &Options, before: &Shape) -> bool
             Some(old) if !new.labels.starts_with(&old.labels) => "has a type that was altered",
             Some(_) => continue,
         };
-        entry.refresh(options, format!("Its column {} {what}.", new.name), None);
+        entry.refresh(options, &format!("Its column {} {what}.", new.name));
         let is_retyped = is_altered && before.key_index != now.key_index;
         if now.key.contains(&new.number)
             && old.is_some_and(|old| !keeps_keys(&old, new, is_retyped))
         {
-            entry.keep_surplus(KEY_CHANGED);
+            entry.keep_surplus(options, KEY_CHANGED);
         }
     }
     if before.key != now.key {
-        entry.keep_surplus(KEY_CHANGED);
+        entry.keep_surplus(options, KEY_CHANGED);
     }
     is_rewritten
 }
@@ -367,9 +369,9 @@ fn compare_leaves(
     is_rewritten: bool,
 ) {
     let leaves = entry.shape.leaves.clone();
-    if before.parent.0 != 0 && before.parent.0 != entry.shape.parent.0 && !options.accepts_removals
-    {
-        entry.keep_surplus(&format!(
+    let is_detached = before.parent.0 != 0 && before.parent.0 != entry.shape.parent.0;
+    if is_detached && !options.accepts_removals && !entry.written.is_empty() {
+        entry.doubt(&format!(
             "It was detached, and a copy of its partitioned table keeps its rows. {ACCEPT}"
         ));
     }
@@ -380,7 +382,7 @@ fn compare_leaves(
     for (oid, old) in &before.leaves {
         match leaves.get(oid) {
             None if options.accepts_removals => {}
-            None => entry.keep_surplus(&format!("One of its partitions was dropped or detached, and the topic keeps those rows. {ACCEPT}")),
+            None => entry.keep_surplus(options, &format!("One of its partitions was dropped or detached, and the topic keeps those rows. {ACCEPT}")),
             Some(new) if new.path != old.path => entry.note_gap(options, "One of its partitions was detached for a while."),
             Some(new) if new.file != old.file => {
                 // PostgreSQL makes no table unlogged that a publication lists, and gives any other a new TOAST table then.
@@ -388,6 +390,14 @@ fn compare_leaves(
                 let is_vacuumed = probes.vacuumed.contains(oid) || *oid == table && stayed_logged;
                 let is_intact = probes.intact.contains(oid) || is_whole && is_vacuumed;
                 entry.is_suspect |= !(is_truncated || is_rewritten || is_intact);
+                // A rewrite gives all rows a new file and a new transaction, and so hides what has happened before it.
+                let cause = "It was rewritten, which can hide an earlier truncation. The topic then keeps the rows that were removed.";
+                let shows_truncation = *oid == table && survey.publication.operations.contains('t');
+                match (is_rewritten && !options.accepts_removals, shows_truncation) {
+                    (true, false) => entry.keep_surplus(options, cause),
+                    (true, true) if !stayed_logged => _ = entry.replace(options, cause),
+                    _ => {}
+                }
             }
             Some(_) => {}
         }
@@ -422,11 +432,7 @@ fn keeps_values(old_type: u32, new_type: u32) -> bool {
     old_type == new_type || TEXTS.contains(&old_type) && TEXTS.contains(&new_type)
 }
 
-/// A wider key counts as the same one, although `USING` could have changed it too.
+/// A wider key counts as another one, because `USING` can have changed its values too.
 fn keeps_keys(old: &Attribute, new: &Attribute, is_retyped: bool) -> bool {
-    let widths = [old, new].map(|column| NUMBERS.iter().position(|it| *it == column.type_oid));
-    matches!(widths, [Some(old), Some(new)] if old < new)
-        || !is_retyped
-            && keeps_values(old.type_oid, new.type_oid)
-            && new.labels.starts_with(&old.labels)
+    !is_retyped && keeps_values(old.type_oid, new.type_oid) && new.labels.starts_with(&old.labels)
 }

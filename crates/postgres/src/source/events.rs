@@ -11,6 +11,19 @@ use crate::pgoutput::{Cell, Lsn, Old, Tuple};
 
 /// The header with PostgreSQL's texts of the values that their schemas cannot hold exactly, as a JSON object.
 const TEXTS_HEADER: &str = "__ottla.texts";
+/// The header of a truncation with the names of the key's fields, as a JSON array.
+const KEY_HEADER: &str = "__ottla.key";
+/// The header of the event from which on a topic gets all rows of its table. See [`Beginning`].
+const BEGIN_HEADER: &str = "__ottla.begin";
+
+/// What the records before a snapshot of all rows are worth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Beginning {
+    /// If there are any, they can have rows that the table lacks.
+    First,
+    /// They are right.
+    Again,
+}
 
 /// Where and when a change has happened.
 #[derive(Clone, Default)]
@@ -36,6 +49,8 @@ pub(super) struct Events<'a> {
     /// The message that contains the tuples.
     pub frame: &'a Bytes,
     pub batch: &'a mut Batch,
+    /// The next event takes it.
+    pub beginning: &'a mut Option<Beginning>,
 }
 
 impl Events<'_> {
@@ -99,8 +114,9 @@ impl Events<'_> {
     }
 
     pub fn truncate(&mut self) {
+        let key = Json::from_iter(self.table.key_fields()).to_string();
         let event = self.event("t", Data::default(), None, None);
-        self.push(event, &[]);
+        self.push(event.with_header(KEY_HEADER, text(key)), &[]);
     }
 
     /// Reads a row, and notes what its values lose. `None` if it gets no event.
@@ -149,12 +165,13 @@ impl Events<'_> {
             .retain(|(position, ..)| self.table.key.contains(position));
         self.push(event, &before.losses);
         if self.options.writes_tombstones {
-            let event = self
+            let mut event = self
                 .batch
                 .records
                 .last()
                 .expect("it was just added")
                 .clone();
+            event.headers.retain(|it| it.key != BEGIN_HEADER);
             self.batch.records.push(Record {
                 value: Data::default(),
                 ..event
@@ -164,15 +181,12 @@ impl Events<'_> {
 
     fn push(&mut self, mut record: Record, losses: &[(usize, Loss, String)]) {
         if !losses.is_empty() {
-            let text = |(position, _, text): &(_, _, String)| {
+            let named = |(position, _, text): &(_, _, String)| {
                 Some((self.table.plain_field(*position)?, text.clone()))
             };
-            if let texts @ [_, ..] = &Vec::from_iter(losses.iter().filter_map(text))[..] {
+            if let texts @ [_, ..] = &Vec::from_iter(losses.iter().filter_map(named))[..] {
                 let json = Json::from_iter(texts.iter().cloned()).to_string();
-                record = record.with_header(
-                    Str::from_static(TEXTS_HEADER),
-                    Data::new(&Schema::of(Type::String), json),
-                );
+                record = record.with_header(Str::from_static(TEXTS_HEADER), text(json));
             }
         }
         if !std::mem::replace(&mut self.table.has_written, true) {
@@ -180,8 +194,20 @@ impl Events<'_> {
             self.ledger.edit(self.table.definition.oid, |it| {
                 if !it.written.contains(&topic) {
                     it.written.push(topic);
+                    // A change can come before the first row of the snapshot.
+                    if it.awaits_all_rows() {
+                        *self.beginning = Some(Beginning::First);
+                    }
                 }
+                it.key_form.clone_from(&self.table.key_form);
             });
+        }
+        if let Some(beginning) = self.beginning.take() {
+            let word = match beginning {
+                Beginning::First => "first",
+                Beginning::Again => "again",
+            };
+            record = record.with_header(BEGIN_HEADER, text(word));
         }
         self.batch.records.push(record);
     }
@@ -233,6 +259,10 @@ impl Events<'_> {
         self.batch
             .reject(Record::new(self.table.topic.clone(), value), why);
     }
+}
+
+fn text(value: impl Into<Value>) -> Data {
+    Data::new(&Schema::of(Type::String), value)
 }
 
 /// The field `source` of an envelope. `snapshot` is the row's place in the snapshot, or `false`.

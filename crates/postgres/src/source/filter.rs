@@ -19,8 +19,12 @@ impl Filter {
         }
     }
 
+    pub fn excludes(&self, name: &str) -> bool {
+        is_in(&self.excluded, name)
+    }
+
     pub fn admits(&self, name: &str) -> bool {
-        (self.included.is_empty() || is_in(&self.included, name)) && !is_in(&self.excluded, name)
+        (self.included.is_empty() || is_in(&self.included, name)) && !self.excludes(name)
     }
 }
 

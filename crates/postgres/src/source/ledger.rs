@@ -8,14 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use connect::{Context, Env, Error, Json, Offsets, Result, Str, Trouble, json};
 use serde::{Deserialize, Serialize};
 
+use super::offset::Key;
 use super::options::Options;
 use super::survey::Shape;
+use super::table::KeyPart;
 use super::visibility::Visibility;
 
 /// A doubt keeps its first causes.
 const DOUBT_BYTES_MAX: usize = 1500;
 /// A longer condition becomes a snapshot of the whole table.
-const CONDITION_BYTES_MAX: usize = 64 << 10;
+pub(super) const CONDITION_BYTES_MAX: usize = 64 << 10;
+/// The condition of [`Want::announcement`].
+const NO_ROWS: &str = "false";
 
 pub(super) struct Ledger {
     prefix: Str,
@@ -36,9 +40,15 @@ pub(super) struct Entry {
     pub written: Vec<String>,
     /// The names that columns no longer have, each with the column's number, or 0.
     pub former: Vec<(i16, String)>,
+    /// What the schema of its keys was made from when it was first written.
+    pub key_form: Vec<KeyPart>,
     pub wanted: Option<Want>,
-    /// It is there while the table belongs to a running snapshot.
+    /// It is there while the table is copied.
     pub copying: Option<Want>,
+    /// Whether its changes wait for the end of its snapshot, or are catching up.
+    pub is_deferred: bool,
+    /// The number of the last request of a sink that has led to a snapshot.
+    pub served: i64,
     /// The transactions that the snapshot of a table without a key has seen, and an LSN behind their commits.
     /// Their changes would repeat rows.
     pub covered: Option<(Visibility, u64)>,
@@ -53,7 +63,7 @@ pub(super) struct Entry {
     /// Why the topic lacks rows or values. A snapshot can add them.
     #[serde(skip)]
     pub missing: String,
-    /// Why the topic has rows that the table lacks. No snapshot removes them.
+    /// Why the topic has rows that the table lacks. Only a truncation removes them.
     #[serde(skip)]
     pub surplus: String,
 }
@@ -61,12 +71,18 @@ pub(super) struct Entry {
 /// The need for a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Want {
-    /// A sentence.
+    /// A sentence. It is empty for the connector's first snapshot.
     pub cause: String,
     /// The SQL that chooses the rows, unless all are needed.
     pub condition: Option<String>,
     /// Whether it is the first snapshot of the table, or one that an operator has asked for.
     pub is_ordered: bool,
+    /// Whether a truncation comes before the rows, because the topic may have rows that the table lacks.
+    #[serde(default)]
+    pub clears: bool,
+    /// It is there if the snapshot was interrupted. It goes on behind this key, or begins again if that is empty.
+    #[serde(default)]
+    pub done: Option<Key>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -81,12 +97,16 @@ struct Flat {
 }
 
 impl Ledger {
-    pub fn parse(prefix: &Str, offsets: &Offsets) -> Result<Ledger> {
-        let mut ledger = Ledger {
+    pub fn new(prefix: &Str) -> Ledger {
+        Ledger {
             prefix: prefix.clone(),
             entries: BTreeMap::new(),
             changed: BTreeSet::new(),
-        };
+        }
+    }
+
+    pub fn parse(prefix: &Str, offsets: &Offsets) -> Result<Ledger> {
+        let mut ledger = Ledger::new(prefix);
         for (partition, offset) in offsets.iter().filter(|(_, it)| !it.is_null()) {
             let Some(oid) = ledger.table_of(partition) else {
                 continue;
@@ -206,17 +226,20 @@ impl Entry {
         !self.shape.key.is_empty()
     }
 
-    /// Whether a snapshot has, or will have, the changes of a transaction, and could not be told from them.
-    pub fn has_in_snapshot(&self, xid: u32) -> bool {
-        let awaits_first = self
-            .wanted
-            .as_ref()
-            .is_some_and(|it| it.condition.is_none())
-            && self.copying.is_none();
-        self.covered.as_ref().is_some_and(|(it, _)| it.sees(xid))
-            || awaits_first && !self.has_key() && self.written.is_empty()
+    /// Whether a snapshot of all rows is wanted or running.
+    pub fn awaits_all_rows(&self) -> bool {
+        self.wanted.iter().chain(&self.copying).any(Want::is_whole)
     }
 
+    /// Whether a snapshot has, or will have, the changes of a transaction, and could not be told from them.
+    pub fn has_in_snapshot(&self, xid: u32) -> bool {
+        // Without a key, a change needs its old row in the topic.
+        let lacks_rows = |it: &Want| it.is_whole() && (self.written.is_empty() || it.done.is_some());
+        self.covered.as_ref().is_some_and(|(it, _)| it.sees(xid))
+            || !self.has_key() && self.copying.is_none() && self.wanted.as_ref().is_some_and(lacks_rows)
+    }
+
+    /// Adds a need. One snapshot serves all that wait, and begins after the last of them.
     pub fn want(&mut self, mut want: Want) {
         // Without a key, only a snapshot of all rows can be told from the changes.
         want.condition
@@ -225,32 +248,42 @@ impl Entry {
             return self.wanted = Some(want);
         };
         earlier.is_ordered |= want.is_ordered;
+        earlier.clears |= want.clears;
+        earlier.done = earlier.done.take().or(want.done).map(|_| Key::new());
         let both = earlier.condition.take().zip(want.condition);
+        // OR binds least, and the new line ends a comment.
         earlier.condition = both
-            .map(|(a, b)| format!("({a}) OR ({b})"))
+            .map(|(a, b)| if a == b { a } else { format!("{a}\nOR {b}") })
             .filter(|it| it.len() < CONDITION_BYTES_MAX);
     }
 
-    /// Notes that old rows have other values. That matters only if the topic shall have the old rows.
-    pub fn refresh(
-        &mut self,
-        options: &Options,
-        cause: impl Into<String>,
-        condition: Option<String>,
-    ) {
+    /// Makes the running snapshot wait again. `done` is as in [`Want::done`].
+    pub fn interrupt(&mut self, done: Option<Key>) {
+        let Some(running) = self.copying.take() else {
+            return;
+        };
+        self.covered = None;
+        let later = self.wanted.replace(Want {
+            done,
+            is_ordered: true,
+            ..running
+        });
+        later.into_iter().for_each(|it| self.want(it));
+    }
+
+    /// Notes that old rows have other values. Without snapshots, that matters only for the rows that were changes.
+    pub fn refresh(&mut self, options: &Options, cause: &str) {
         if options.copies(&self.name) {
-            self.want(Want {
-                cause: cause.into(),
-                condition,
-                is_ordered: false,
-            });
+            self.want(Want::needed(cause, None));
+        } else if !self.written.is_empty() {
+            self.miss_in_older_rows(cause);
         }
     }
 
     /// Notes that the events do not show all changes.
     pub fn repair(&mut self, options: &Options, cause: &str, condition: Option<String>) {
         match options.copies(&self.name) {
-            true => self.refresh(options, cause, condition),
+            true => self.want(Want::needed(cause, condition)),
             false => self.miss(cause),
         }
     }
@@ -258,25 +291,91 @@ impl Entry {
     /// Notes a time in which the changes were not read.
     pub fn note_gap(&mut self, options: &Options, cause: &str) {
         self.repair(options, cause, None);
-        self.keep_surplus(&format!(
-            "{cause} The topic keeps the rows that were deleted in that time."
-        ));
+        self.keep_surplus(
+            options,
+            &format!("{cause} The topic keeps the rows that were deleted in that time."),
+        );
     }
 
     pub fn miss(&mut self, cause: &str) {
         add_cause(&mut self.missing, cause);
     }
 
-    /// Notes that the topic may have rows that the table lacks. One without records has none.
-    pub fn keep_surplus(&mut self, cause: &str) {
-        if !self.written.is_empty() {
-            add_cause(&mut self.surplus, cause);
+    pub fn miss_in_older_rows(&mut self, cause: &str) {
+        self.miss(&format!("{cause} The topic does not show that in the older rows."));
+    }
+
+    /// Asks for a truncation and all rows. Returns false if the settings do not allow that.
+    pub fn replace(&mut self, options: &Options, cause: &str) -> bool {
+        let is_allowed = !self.is_gone && options.snapshots.repeats && options.can_clear(&self.name);
+        if is_allowed {
+            self.want(Want {
+                clears: true,
+                ..Want::needed(cause, None)
+            });
+        }
+        is_allowed
+    }
+
+    /// Notes that the topic may have rows that the table lacks. They are replaced, or become a doubt unless the topic
+    /// has no records.
+    pub fn keep_surplus(&mut self, options: &Options, cause: &str) {
+        if !self.replace(options, cause) && !self.written.is_empty() {
+            self.doubt(cause);
         }
     }
 
     /// As [`Entry::keep_surplus`], for rows of another table, or rows that the stream may still bring.
-    pub fn expect_surplus(&mut self, cause: &str) {
+    pub fn expect_surplus(&mut self, options: &Options, cause: &str) {
+        if !self.replace(options, cause) {
+            self.doubt(cause);
+        }
+    }
+
+    /// Notes surplus rows that no snapshot will remove.
+    pub fn doubt(&mut self, cause: &str) {
         add_cause(&mut self.surplus, cause);
+    }
+}
+
+impl Want {
+    /// A table's part of the connector's first snapshot.
+    pub fn first() -> Want {
+        Want::ordered("", None)
+    }
+
+    /// A snapshot that happens whatever `snapshot.repeat.mode` says.
+    pub fn ordered(cause: &str, condition: Option<String>) -> Want {
+        Want {
+            is_ordered: true,
+            ..Want::needed(cause, condition)
+        }
+    }
+
+    /// A snapshot that the source finds necessary.
+    pub fn needed(cause: &str, condition: Option<String>) -> Want {
+        Want {
+            cause: cause.to_owned(),
+            condition,
+            ..Want::default()
+        }
+    }
+
+    /// For a table whose rows are all in the stream. It only gets a truncation if it has had no event.
+    pub fn announcement() -> Want {
+        Want::ordered("It is new.", Some(NO_ROWS.to_owned()))
+    }
+
+    pub fn is_first(&self) -> bool {
+        self.cause.is_empty()
+    }
+
+    pub fn is_whole(&self) -> bool {
+        self.condition.is_none()
+    }
+
+    pub fn is_announcement(&self) -> bool {
+        self.condition.as_deref() == Some(NO_ROWS)
     }
 }
 

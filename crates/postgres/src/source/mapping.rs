@@ -75,13 +75,16 @@ impl Mapping {
         }
     }
 
-    /// What Debezium shows for a column that the old row of a change lacks.
+    /// The stand-in for a column that the old row of a change lacks. It is a value of the column's type.
     pub fn fallback(&self) -> Value {
         if self.schema.optional || !self.schema.default.is_null() {
             return self.schema.default.clone();
         }
+        if let Some(labels) = self.schema.parameter("allowed") {
+            let labels = labels.replace("\\,", "\0");
+            return labels.split(',').next().unwrap_or_default().replace('\0', ",").into();
+        }
         match self.format {
-            Format::Text | Format::HstoreJson => Str::new().into(),
             Format::IsoTimestamp { .. } => Str::from_static("1970-01-01T00:00:00Z").into(),
             _ => self.zero().unwrap_or_default(),
         }

@@ -14,14 +14,16 @@ pub(super) type Position = (Lsn, u64);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Offset {
     pub position: Position,
-    /// It is there until the first snapshot is complete.
+    /// It is there while a table is copied.
     pub snapshot: Option<Progress>,
-    /// It is there while tables are copied beside the stream.
-    pub repeat: Option<Repeat>,
+    /// The position of the tables whose changes are deferred, if it is behind that of the others. See [`super::repeat`].
+    pub deferred: Option<Position>,
     /// The server to which the position belongs. Without it, the next one is accepted.
     pub history: Option<History>,
     /// The position and the time of the newest commit that was read. It tells two futures of one disk apart.
     pub last_commit: Option<(Lsn, i64)>,
+    /// The stream has shown no commit from here to the position. A server that has one there was restored.
+    pub quiet_from: Option<Lsn>,
     /// Why the position may not belong to the server. The task fails until an operator removes it.
     pub doubt: Option<String>,
     /// The highest OID of a table at the last survey.
@@ -32,22 +34,15 @@ pub(super) struct Offset {
     pub surveyed_xid: Option<u32>,
 }
 
-/// A snapshot copies the tables in the order of their OIDs, which a rename does not change.
+/// The key of a row. Each column has its name, its type and its value.
+pub(super) type Key = Vec<(String, u32, String)>;
+
+/// How far the snapshot of a table is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
-    /// The tables with smaller OIDs are done.
     pub table: u32,
-    /// The rows of `table` up to this key are done. Each column has its name, its type and its value.
-    pub key: Vec<(String, u32, String)>,
-}
-
-/// See [`super::repeat`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Repeat {
-    /// It is there until all rows are copied.
-    pub progress: Option<Progress>,
-    /// The position of the copied tables, if it is behind that of the others.
-    pub deferred: Option<Position>,
+    /// The rows up to this key are done. Without one, a new task begins with the first row.
+    pub key: Key,
 }
 
 /// Java's offsets have no nested values.
@@ -58,12 +53,16 @@ struct Flat {
     index: u64,
     snapshot_table: Option<u32>,
     snapshot_key: Option<String>,
+    /// A [`Progress`] or null, and the deferred position.
     repeat: Option<String>,
     system: Option<String>,
     timeline: Option<u32>,
     timeline_start: Option<u64>,
     last_commit_lsn: Option<u64>,
     last_commit_us: Option<i64>,
+    quiet_from: Option<u64>,
+    /// It differs from `commit_lsn` if an operator has moved the position.
+    quiet_to: Option<u64>,
     doubt: Option<String>,
     newest_table: Option<u32>,
     publication: Option<String>,
@@ -75,15 +74,14 @@ impl Offset {
         let parse = || -> serde_json::Result<Offset> {
             let flat = Flat::deserialize(json)?;
             let key = serde_json::from_str(flat.snapshot_key.as_deref().unwrap_or("[]"))?;
-            let repeat: Option<(_, Option<(u64, u64)>)> =
-                serde_json::from_str(flat.repeat.as_deref().unwrap_or("null"))?;
+            let (progress, deferred): (Option<Progress>, Option<(u64, u64)>) =
+                serde_json::from_str(flat.repeat.as_deref().unwrap_or("[null,null]"))?;
+            let is_unmoved = flat.quiet_to == Some(flat.commit_lsn);
             Ok(Offset {
                 position: (Lsn(flat.commit_lsn), flat.index),
-                snapshot: flat.snapshot_table.map(|table| Progress { table, key }),
-                repeat: repeat.map(|(progress, deferred)| Repeat {
-                    progress,
-                    deferred: deferred.map(|(lsn, index)| (Lsn(lsn), index)),
-                }),
+                snapshot: progress.or(flat.snapshot_table.map(|table| Progress { table, key })),
+                deferred: deferred.map(|(lsn, index)| (Lsn(lsn), index)),
+                quiet_from: flat.quiet_from.filter(|_| is_unmoved).map(Lsn),
                 history: flat
                     .system
                     .zip(flat.timeline)
@@ -110,16 +108,15 @@ impl Offset {
     pub fn to_json(&self) -> Json {
         let (snapshot, history) = (self.snapshot.as_ref(), self.history.as_ref());
         let key = snapshot.map(|it| &it.key).filter(|it| !it.is_empty());
-        let repeat = |it: &Repeat| {
-            serde_json::json!([it.progress, it.deferred.map(|(lsn, index)| (lsn.0, index))])
-                .to_string()
-        };
+        let repeat = |(lsn, index): Position| format!("[null,[{},{index}]]", lsn.0);
         let mut json = serde_json::json!(Flat {
             commit_lsn: self.position.0.0,
             index: self.position.1,
             snapshot_table: snapshot.map(|it| it.table),
             snapshot_key: key.map(|it| serde_json::json!(it).to_string()),
-            repeat: self.repeat.as_ref().map(repeat),
+            repeat: self.deferred.map(repeat),
+            quiet_from: self.quiet_from.map(|it| it.0),
+            quiet_to: self.quiet_from.map(|_| self.position.0.0),
             system: history.map(|it| it.system.clone()),
             timeline: history.map(|it| it.timeline),
             timeline_start: history.map(|it| it.start.0),
@@ -138,20 +135,20 @@ impl Offset {
 
     /// The slot must keep the transactions that commit here or later.
     pub fn floor(&self) -> Lsn {
-        let deferred = self.repeat.as_ref().and_then(|it| it.deferred);
-        deferred.map_or(self.position, |it| it.min(self.position)).0
+        self.deferred.map_or(self.position, |it| it.min(self.position)).0
     }
 
     /// Notes that the stream has passed `position`.
     pub fn advance(&mut self, position: Position) {
         self.position = self.position.max(position);
-        if let Some(Repeat {
-            progress: None,
-            deferred: Some(deferred),
-        }) = &mut self.repeat
-        {
+        if let (None, Some(deferred)) = (&self.snapshot, &mut self.deferred) {
             *deferred = position.max(*deferred);
         }
+    }
+
+    /// Whether the position is behind a commit that the stream has never shown.
+    pub fn has_skipped(&self, commit_lsn: Lsn) -> bool {
+        (self.quiet_from).is_some_and(|from| (from..self.position.0).contains(&commit_lsn))
     }
 }
 
@@ -194,13 +191,19 @@ mod tests {
         let json = serde_json::json!({"commit_lsn": 9, "index": 2, "snapshot_table": 5, "snapshot_key": "[[\"id\",23,\"7\"]]"});
         let mut offset = Offset::parse(&json).unwrap();
         assert_eq!(offset.to_json(), json);
-        offset.repeat = Some(Repeat {
-            progress: offset.snapshot.take(),
-            deferred: Some((Lsn(4), 1)),
-        });
+        offset.deferred = Some((Lsn(4), 1));
         assert_eq!(
             (offset.floor(), Offset::parse(&offset.to_json()).unwrap()),
             (Lsn(4), offset)
         );
+    }
+
+    #[test]
+    fn a_commit_in_a_quiet_stretch_was_skipped_unless_an_operator_has_moved_the_offset() {
+        let mut json = serde_json::json!({"commit_lsn": 9, "index": 0, "quiet_from": 5, "quiet_to": 9});
+        let skipped = |json: &Json| [4, 5, 8, 9].map(|it| Offset::parse(json).unwrap().has_skipped(Lsn(it)));
+        assert_eq!(skipped(&json), [false, true, true, false]);
+        json["commit_lsn"] = 20.into();
+        assert_eq!(skipped(&json), [false; 4]);
     }
 }

@@ -30,6 +30,10 @@ pub(super) struct Options {
     /// The table of signals, as `SCHEMA.TABLE`.
     pub signals: Option<String>,
     pub placeholder: String,
+    /// Whether the TOAST values that an update has not changed are read from the table.
+    pub reads_large_values: bool,
+    /// Whether a table without rows gets a truncation, from which a sink learns its columns.
+    pub announces: bool,
     /// `event.converting.failure.handling.mode`.
     pub on_odd_value: String,
     /// Whether the user has chosen that a month is a number of days.
@@ -53,6 +57,7 @@ pub(super) struct Snapshots {
     tables: Vec<Regex>,
     pub queries: BTreeMap<String, String>,
     pub silence_limit: Option<Duration>,
+    pub chunk_rows_max: u64,
 }
 
 impl Options {
@@ -87,6 +92,13 @@ impl Options {
                 .map(str::to_owned),
         );
         let truncates = settings.optional("truncate.handling.mode");
+        // Debezium's consumers and transforms may not expect an event without a row.
+        let given = |name| settings.given().find(|(it, _)| *it == name).map_or("", |(_, it)| it);
+        let has_own_format = given("connector.class").to_lowercase().contains("source") && given("transforms").is_empty();
+        if !settings.is_given("skipped.operations") && (!has_own_format || truncates == Some("skip"))
+        {
+            skipped.push("t".to_owned());
+        }
         skipped.retain(|it| it != "t" || truncates != Some("include"));
         let queries = settings.family(&format!("{OVERRIDES}.")).into_iter();
         let names = Names::new(settings, prefix);
@@ -120,6 +132,7 @@ impl Options {
                     .map(|(table, sql)| (table.to_owned(), sql.trim_end_matches(';').to_owned()))
                     .collect(),
                 silence_limit: limit(600_000),
+                chunk_rows_max: settings.int("incremental.snapshot.chunk.size") as u64,
             },
             streams: configured("start.stream").unwrap_or(mode != "initial_only"),
             signals: settings
@@ -127,6 +140,8 @@ impl Options {
                 .filter(|it| !it.is_empty())
                 .map(|it| it.replace('"', "")),
             placeholder: text("unavailable.value.placeholder"),
+            reads_large_values: settings.string("unavailable.value.mode") == "read",
+            announces: has_own_format,
             on_odd_value: text("event.converting.failure.handling.mode"),
             accepts_months: settings.is_given("interval.handling.mode"),
             writes_tombstones: settings.boolean("tombstones.on.delete"),
@@ -163,6 +178,11 @@ impl Options {
             at_first, tables, ..
         } = &self.snapshots;
         *at_first && (tables.is_empty() || is_in(tables, table))
+    }
+
+    /// Whether a truncation and a snapshot would give the topic of `SCHEMA.TABLE` all its rows, and no others.
+    pub fn can_clear(&self, table: &str) -> bool {
+        !self.skips("t") && self.copies(table) && !self.snapshots.queries.contains_key(table)
     }
 
     pub fn skips(&self, operation: &str) -> bool {

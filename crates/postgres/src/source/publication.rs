@@ -1,17 +1,36 @@
 //! The publication, which tells the server which tables to decode. It must be older than the slot, because
 //! the server reads it as it was at the time of each change.
+//!
+//! PostgreSQL refuses updates and deletes in a published table without a replica identity. So the source publishes
+//! tables by name, only those with an identity, and takes out one that loses it.
 
 use std::collections::BTreeMap;
 
-use connect::{Context, Env, Error, Result, Settings, Trouble};
+use connect::{Error, Result, Settings};
 use regex::Regex;
 
 use super::filter::pattern;
 use super::options::Options;
-use super::settings::{AUTOCREATE, IDENTITIES, SIGNALS, TABLES, VIA_ROOT};
-use super::survey::{Class, Survey};
+use super::settings::{AUTOCREATE, IDENTITIES, VIA_ROOT};
+use super::survey::{Class, OWN_PUBLICATION, Survey};
 use crate::database::USER;
 use crate::wire::{Connection, Failure, identifier, literal};
+
+/// How long a statement waits for a lock. The application's statements can queue behind it for as long.
+const LOCK_WAIT_MS: u32 = 300;
+/// The tables for whose locks one round waits. The stream waits meanwhile, and the others only try their locks.
+const LOCK_WAITS_MAX: usize = 3;
+
+/// Why the source could not alter tables or the publication.
+#[derive(Default)]
+pub(super) struct Failures {
+    /// By the table that it could not add or take out.
+    pub members: BTreeMap<u32, String>,
+    pub identities: BTreeMap<u32, String>,
+    /// The identities that would make PostgreSQL refuse deletes. Each attempt locks the table, so a task makes only one.
+    harmful: BTreeMap<u32, String>,
+    lock_waits: usize,
+}
 
 /// Creates the publication if it is missing.
 pub(super) async fn provide(
@@ -30,42 +49,29 @@ pub(super) async fn provide(
     if has_slot {
         return Err(lost(options));
     }
-    let (tables, privilege) = match mode {
-        "all_tables" => ("FOR ALL TABLES", "to be a SUPERUSER".to_owned()),
-        "disabled" => {
-            return Err(Error::fatal(format_args!(
-                "the publication {name} does not exist. Create it, or change {AUTOCREATE}"
-            )));
-        }
-        _ => (
-            "",
-            format!(
-                "the privilege CREATE on the database. Run GRANT CREATE ON DATABASE {} TO {}",
-                identifier(&options.database),
-                identifier(settings.string(USER))
-            ),
-        ),
-    };
+    if mode == "disabled" {
+        return Err(Error::fatal(format_args!(
+            "the publication {name} does not exist. Create it, or change {AUTOCREATE}"
+        )));
+    }
     let is_18 = session
         .query_one("SELECT current_setting('server_version_num')::int >= 180000")
         .await?
         .is_true(0);
-    let sql = format!(
-        "CREATE PUBLICATION {} {tables} WITH (publish_via_partition_root = {}{})",
-        identifier(name),
-        settings.boolean(VIA_ROOT),
-        if is_18 {
-            ", publish_generated_columns = stored"
-        } else {
-            ""
-        }
-    );
+    let generated = if is_18 { ", publish_generated_columns = stored" } else { "" };
+    let (quoted, via_root) = (identifier(name), settings.boolean(VIA_ROOT));
+    let mut sql = format!("CREATE PUBLICATION {quoted} WITH (publish_via_partition_root = {via_root}{generated})");
+    if mode != "no_tables" {
+        sql += &format!("; COMMENT ON PUBLICATION {quoted} IS {}", literal(OWN_PUBLICATION));
+    }
     session.query(&sql).await.map(drop).map_err(|failure| match failure.code() {
         // An earlier task has just done the same.
         "42710" | "23505" => Error::retriable(failure),
         "42501" => Error::fatal(format_args!(
-            "cannot create the publication {name}: {failure} With {AUTOCREATE}={mode}, the role needs {privilege}. \
-             Or create the publication yourself"
+            "cannot create the publication {name}: {failure} Run GRANT CREATE ON DATABASE {} TO {}, \
+             or create the publication yourself",
+            identifier(&options.database),
+            identifier(settings.string(USER))
         )),
         _ => Error::from(failure).context(format_args!("cannot create the publication {name}")),
     })
@@ -79,182 +85,136 @@ pub(super) fn lost(options: &Options) -> Error {
     ))
 }
 
-/// Adds the chosen tables to the publication and sets their replica identities, if the settings ask for that.
-/// Returns the tables that it has added, and why it has failed for others.
-///
-/// PostgreSQL refuses updates of a published table without a key. So a running task waits for a key, and adds
-/// such a table only at its start, unless it is a partition.
-pub(super) async fn extend(
+/// Whether the source adds and removes the tables of the publication.
+pub(super) fn is_managed(settings: &Settings, survey: &Survey) -> bool {
+    let mode = settings.string(AUTOCREATE);
+    !survey.publication.has_all && (mode == "filtered" || mode == "all_tables" && survey.publication.is_own)
+}
+
+/// Why publishing a table would make PostgreSQL refuse statements of the application, and what to do about it.
+pub(super) fn harm(survey: &Survey, oid: u32) -> Option<(String, &'static str)> {
+    let (class, operations) = (&survey.classes[&oid], &survey.publication.operations);
+    if !operations.contains(['u', 'd']) {
+        return None;
+    }
+    let keyless_root = class.is_partitioned && !class.has_primary_key && class.grant.is_none();
+    let (what, remedy) = match survey.without_identity(oid) {
+        _ if keyless_root => ("It has no primary key, so its new partitions have no replica identity".to_owned(), "Give it a primary key."),
+        None => return None,
+        Some(leaf) => {
+            let who = match class.is_partitioned {
+                true => format!("Its partition {}", leaf.full_name()),
+                false => "It".to_owned(),
+            };
+            match leaf.has_identity {
+                true => (
+                    format!("{who} has a generated column in its replica identity that is not published"),
+                    "Give it a primary key without that column, and REPLICA IDENTITY DEFAULT.",
+                ),
+                false => (
+                    format!("{who} has no replica identity"),
+                    "Give it a primary key that is not deferrable, or REPLICA IDENTITY FULL.",
+                ),
+            }
+        }
+    };
+    Some((what, remedy))
+}
+
+/// Sets replica identities, adds the chosen tables and takes out those that it would harm, as far as the settings
+/// ask for that. Returns the tables that it has altered.
+pub(super) async fn maintain(
     session: &mut Connection,
     settings: &Settings,
     options: &Options,
     survey: &Survey,
-    is_start: bool,
-) -> Result<(Vec<u32>, BTreeMap<u32, String>)> {
+    failures: &mut Failures,
+) -> Result<Vec<u32>> {
     let identities = parse_identities(settings.optional(IDENTITIES).unwrap_or_default())
         .expect("the setting was checked");
-    let (mut altered, mut failures) = (Vec::new(), BTreeMap::new());
-    for (&oid, class) in survey
-        .classes
-        .iter()
-        .filter(|(_, it)| is_chosen(options, it))
-    {
-        let mut sql = String::new();
-        let identity = identities
-            .iter()
-            .find(|(it, ..)| it.is_match(&class.full_name()));
+    let (name, is_managed) = (identifier(&options.publication), is_managed(settings, survey));
+    *failures = Failures {
+        harmful: std::mem::take(&mut failures.harmful),
+        ..Failures::default()
+    };
+    let mut altered = Vec::new();
+    for (&oid, class) in &survey.classes {
+        let is_chosen = is_chosen(options, class);
+        let alter = |verb| format!("ALTER PUBLICATION {name} {verb} TABLE {};", class.only());
+        let is_lacking = is_managed && is_chosen && class.is_logged && survey.is_publishable(class) && !survey.covers(oid);
+        let identity = identities.iter().find(|(it, ..)| is_chosen && it.is_match(&class.full_name()));
         if let Some((.., clause)) = identity.filter(|(_, code, _)| *code != class.identity) {
-            sql = format!("ALTER TABLE {} REPLICA IDENTITY {clause};", class.only());
-        }
-        let is_addable = class.is_logged && survey.is_publishable(class) && !survey.covers(oid);
-        let is_safe = is_start || class.has_identity || class.parent != 0;
-        let adds = settings.string(AUTOCREATE) == "filtered" && is_addable;
-        if adds && is_safe {
-            sql += &format!(
-                "ALTER PUBLICATION {} ADD TABLE {}",
-                identifier(&options.publication),
-                class.only()
+            // PostgreSQL checks the identity against all publications when it plans a delete.
+            let sql = format!(
+                "ALTER TABLE {table} REPLICA IDENTITY {clause}; {} EXPLAIN DELETE FROM {table}",
+                if is_lacking && !class.is_partitioned { alter("ADD") } else { String::new() },
+                table = class.only(),
             );
-        } else if adds {
-            let why = "It has no key, so PostgreSQL would refuse its updates and deletes. Give it a primary key or \
-                REPLICA IDENTITY FULL, or restart the task to publish it as it is.";
-            failures.insert(oid, why.to_owned());
-        }
-        if sql.is_empty() {
-            continue;
-        }
-        let wait = if is_start { "10s" } else { "200ms" };
-        match session
-            .query(&format!("SET LOCAL lock_timeout = '{wait}'; {sql}"))
-            .await
-        {
-            Ok(_) => altered.extend((adds && is_safe).then_some(oid)),
-            Err(failure) if failure.code().is_empty() => return Err(failure.into()),
-            Err(failure) if failure.code() == "42501" => {
-                failures.insert(
-                    oid,
-                    format!(
-                        "{failure} The role must be the OWNER of the table and of the publication."
-                    ),
-                );
+            if failures.set_identity(session, oid, &sql).await? {
+                altered.push(oid);
+                continue;
             }
-            Err(failure) => drop(failures.insert(oid, failure.to_string())),
+        }
+        let may_remove = is_managed && class.grant.is_some() && (is_chosen || survey.publication.is_own);
+        let sql = match (is_lacking || may_remove).then(|| harm(survey, oid).is_some()) {
+            Some(false) if is_lacking => alter("ADD"),
+            Some(true) if may_remove => alter("DROP"),
+            _ => continue,
+        };
+        match failures.attempt(session, &sql).await? {
+            None => altered.push(oid),
+            Some(failure) => drop(failures.members.insert(oid, explain(&failure))),
         }
     }
-    Ok((altered, failures))
+    Ok(altered)
 }
 
-/// Where the publication lacks what the settings ask for. `failures` are those of [`extend`].
-pub(super) fn shortfalls<E: Env>(
-    context: &Context<E>,
-    options: &Options,
-    survey: &Survey,
-    failures: &BTreeMap<u32, String>,
-) -> Vec<Trouble> {
-    let (name, mut troubles) = (&options.publication, Vec::new());
-    let words = [
-        ("c", "insert"),
-        ("u", "update"),
-        ("d", "delete"),
-        ("t", "truncate"),
-    ];
-    let lacking = words
-        .iter()
-        .filter(|(code, _)| !options.skips(code) && !survey.publication.operations.contains(code));
-    if let words @ [_, ..] = &Vec::from_iter(lacking.map(|(_, word)| *word))[..] {
-        troubles.push(Trouble::warning(
-            format_args!("the publication {name}"),
-            format_args!(
-                "It does not publish {}, so the topics of all tables miss those changes.",
-                words.join(", ")
-            ),
-            "Alter its option publish, or name those operations in skipped.operations.",
-        ));
+impl Failures {
+    /// Returns whether `sql` has succeeded.
+    async fn set_identity(&mut self, session: &mut Connection, oid: u32, sql: &str) -> Result<bool> {
+        let why = match self.harmful.get(&oid) {
+            Some(why) => why.clone(),
+            None => match self.attempt(session, sql).await? {
+                None => return Ok(true),
+                Some(failure) if matches!(failure.code(), "55000" | "42P10") => {
+                    let why = format!("Updates and deletes would then fail. {failure}");
+                    self.harmful.entry(oid).or_insert(why).clone()
+                }
+                Some(failure) => explain(&failure),
+            },
+        };
+        self.identities.insert(oid, why);
+        Ok(false)
     }
-    let has_lists = !(options.tables.included.is_empty() && options.schemas.included.is_empty());
-    let read_parents = std::collections::BTreeSet::from_iter(
-        survey.tables.keys().map(|it| survey.classes[it].parent),
-    );
-    for (oid, class) in &survey.classes {
-        let is_expected = is_chosen(options, class)
-            && survey.is_publishable(class)
-            && (has_lists
-                || options.has_signals_in(&class.schema, &class.name)
-                || class.parent != 0 && read_parents.contains(&class.parent));
-        let table = class.full_name();
-        troubles.extend(match failures.get(oid) {
-            Some(why) if survey.covers(*oid) => Some(Trouble::warning(table, format_args!("The source cannot set its replica identity. {why}"), format_args!("Set it yourself, or change {IDENTITIES}."))),
-            Some(why) => Some(Trouble::stall(table, format_args!("The source cannot add it to the publication {name}. {why}"), "Remove that cause, or add it yourself. It then gets a snapshot.")),
-            None if !class.is_logged && (is_expected || survey.tables.contains_key(&class.parent)) => Some(Trouble::stall(
-                table, "It is unlogged, so the WAL lacks its changes.", "Run ALTER TABLE ... SET LOGGED, or leave it out with table.exclude.list.",
-            )),
-            None if is_expected && !survey.covers(*oid) => Some(Trouble::stall(
-                table,
-                format_args!("It is not in the publication {name}, so it is not read."),
-                format_args!("Run ALTER PUBLICATION {} ADD TABLE {}, or leave it out with table.exclude.list.", identifier(name), class.quoted()),
-            )),
-            None => None,
-        });
+
+    /// Runs statements in one transaction, and returns the server's refusal.
+    async fn attempt(&mut self, session: &mut Connection, sql: &str) -> Result<Option<Failure>> {
+        let wait_ms = if self.lock_waits < LOCK_WAITS_MAX { LOCK_WAIT_MS } else { 1 };
+        match session.query(&format!("SET LOCAL lock_timeout = {wait_ms}; {sql}")).await {
+            Ok(_) => Ok(None),
+            Err(failure) if failure.code().is_empty() => Err(failure.into()),
+            Err(failure) => {
+                self.lock_waits += usize::from(failure.code() == "55P03");
+                Ok(Some(failure))
+            }
+        }
     }
-    for (oid, table) in survey
-        .tables
-        .iter()
-        .filter(|(_, it)| !it.withheld.is_empty())
-    {
-        troubles.push(Trouble::warning(
-            survey.classes[oid].full_name(),
-            format_args!("Its events lack the generated columns {}, which are not published.", table.withheld.join(", ")),
-            "Name them in column.exclude.list. PostgreSQL 18 publishes stored ones with publish_generated_columns = stored.",
-        ));
+
+    /// Whether a lock was in the way, which can end without a change of the catalog.
+    pub fn has_met_lock(&self) -> bool {
+        self.lock_waits > 0
     }
-    let shown = survey
-        .classes
-        .iter()
-        .filter(|(oid, it)| survey.is_publishable(it) || survey.tables.contains_key(oid));
-    let names = Vec::from_iter(shown.map(|(_, it)| it.full_name()));
-    for pattern in options
-        .tables
-        .included
-        .iter()
-        .filter(|it| !names.iter().any(|name| it.is_match(name)))
-    {
-        let text = pattern
-            .as_str()
-            .strip_prefix("^(?:")
-            .and_then(|it| it.strip_suffix(")$"));
-        troubles.push(Trouble::warning(
-            text.unwrap_or_default(),
-            format_args!("This pattern in {TABLES} matches no table."),
-            format_args!("A pattern must match all of SCHEMA.TABLE, and a partitioned table needs {VIA_ROOT}."),
-        ));
-    }
-    if let Some(table) = options.signals.as_ref().filter(|it| !names.contains(it)) {
-        let remedy =
-            "Create it with the text columns id, type and data, and id as its primary key.";
-        troubles.push(Trouble::warning(
-            table,
-            format_args!("This table of {SIGNALS} does not exist."),
-            remedy,
-        ));
-    }
-    let limit = context.settings().int("guardrail.collections.max") as usize;
-    if (1..survey.tables.len()).contains(&limit) {
-        let cause = format!(
-            "The source reads {} tables, which is more than {limit}.",
-            survey.tables.len()
-        );
-        troubles.push(Trouble::warning(
-            GUARDRAIL,
-            cause,
-            "Narrow the filters, or raise the limit.",
-        ));
-    }
-    troubles
 }
 
-pub(super) const GUARDRAIL: &str = "guardrail.collections.max";
+fn explain(failure: &Failure) -> String {
+    match failure.code() {
+        "42501" => format!("{failure} The role must be the OWNER of the table and of the publication."),
+        "55P03" => "Another session has locked the table. See pg_locks.".to_owned(),
+        _ => failure.to_string(),
+    }
+}
 
-fn is_chosen(options: &Options, class: &Class) -> bool {
+pub(super) fn is_chosen(options: &Options, class: &Class) -> bool {
     options.reads(&class.schema, &class.name) || options.has_signals_in(&class.schema, &class.name)
 }
 
@@ -285,28 +245,14 @@ pub(super) async fn objection(
     settings: &Settings,
     name: &str,
 ) -> Result<Option<(&'static str, String)>, Failure> {
-    if let Some(via_root) = publishes_via_root(session, name).await? {
-        let differs = settings.is_given(VIA_ROOT) && settings.boolean(VIA_ROOT) != via_root;
-        let why = format!(
-            "The publication {name} exists with publish_via_partition_root = {via_root}. Alter it, or remove this setting."
-        );
-        return Ok(differs.then_some((VIA_ROOT, why)));
-    }
-    if settings.is_given(AUTOCREATE) {
+    let Some(via_root) = publishes_via_root(session, name).await? else {
         return Ok(None);
-    }
-    // A default must not break the applications that write to the database.
-    let sql = "SELECT c.oid::regclass FROM pg_class c WHERE relkind = 'r' AND relpersistence = 'p' AND c.oid >= 16384 AND relreplident <> 'f' \
-         AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indimmediate \
-           AND (indisreplident OR indisprimary AND relreplident = 'd')) ORDER BY 1 LIMIT 5";
-    let keyless = session.query(sql).await?;
-    let keyless = Vec::from_iter(keyless.iter().filter_map(|it| it.optional(0))).join(", ");
+    };
+    let differs = settings.is_given(VIA_ROOT) && settings.boolean(VIA_ROOT) != via_root;
     let why = format!(
-        "The default publishes all tables. PostgreSQL would then refuse updates and deletes in tables without a \
-         primary key, such as {keyless}. Give them one or REPLICA IDENTITY FULL, or set this to filtered to \
-         publish only the chosen tables, or to all_tables to accept that."
+        "The publication {name} exists with publish_via_partition_root = {via_root}. Alter it, or remove this setting."
     );
-    Ok((!keyless.is_empty()).then_some((AUTOCREATE, why)))
+    Ok(differs.then_some((VIA_ROOT, why)))
 }
 
 /// `None` if the publication does not exist.

@@ -173,7 +173,7 @@ fn slot() -> Vec<Setting> {
             .one_of(&["trust_offset", "no_validation"])
             .notes(&["no_validation"], "The source checks the slot nevertheless, and fails if it is ahead of the offset."),
         Setting::string("publication.name", "The publication. The default is ottla_PREFIX.").check(check_length),
-        Setting::string(AUTOCREATE, "Whether a missing publication is created for all tables, for the chosen ones, for none, or not at all.")
+        Setting::string(AUTOCREATE, "With all_tables, the source keeps the chosen tables in a publication that it has created, and with filtered in any. no_tables only creates it, and disabled does nothing.")
             .one_of(&["all_tables", "filtered", "no_tables", "disabled"]).default("all_tables"),
         Setting::boolean(VIA_ROOT, "Whether a new publication shows the partitions of a table as that table.").default(false),
         Setting::string("plugin.name", "The server's output plugin.")
@@ -199,12 +199,13 @@ fn snapshots() -> Vec<Setting> {
         patterns("snapshot.include.collection.list", "Regular expressions for the SCHEMA.TABLE to copy. The default is all that are read."),
         Setting::list(OVERRIDES, "The tables whose snapshots have queries of their own."),
         Setting::string("snapshot.select.statement.overrides.", "The query for the snapshot of a SCHEMA.TABLE."),
-        time_ms("snapshot.lock.timeout.ms", "How long the first snapshot waits for a locked table before it starts again.").default(10_000),
+        Setting::int("incremental.snapshot.chunk.size", "The most rows that one statement of a snapshot reads. Large rows and a slow server make it read fewer.")
+            .range(1, i32::MAX.into()).default(16_384),
         time_ms("snapshot.delay.ms", "The pause before the first snapshot.").default(0),
-        time_ms("streaming.delay.ms", "The pause between the first snapshot and the changes.").default(0),
-        Setting::string("snapshot.locking.mode", "A snapshot always takes the lock that a SELECT takes.")
-            .refuses(&["custom"], JAVA).one_of(&["shared", "none"])
-            .notes(&["none"], "A snapshot takes the lock that a SELECT takes, because a rewritten table would look empty."),
+        time_ms("streaming.delay.ms", "With more than 0, changes wait for the end of the first snapshot, and then this long.").default(0),
+        Setting::string("snapshot.locking.mode", "Each statement of a snapshot takes the lock that a SELECT takes.")
+            .refuses(&["custom"], JAVA).one_of(&["shared", "none", "minimal", "minimal_percona", "extended", "exclusive"])
+            .notes(&[], "It has no effect. Each statement of a snapshot takes the lock that a SELECT takes."),
         Setting::string("snapshot.query.mode", "It must be select_all.").refuses(&["custom"], JAVA).one_of(&["select_all"]),
         Setting::string(SIGNALS, "The SCHEMA.TABLE whose new rows are signals, such as execute-snapshot."),
         Setting::list("signal.enabled.channels", "It must be source.").check(|list| {
@@ -226,7 +227,9 @@ fn values() -> Vec<Setting> {
         Setting::string("binary.handling.mode", "The type for bytea.").one_of(&["bytes", "base64", "base64-url-safe", "hex"]).default("bytes"),
         Setting::string("hstore.handling.mode", "The type for hstore.").one_of(&["json", "map"]).default("json"),
         Setting::int("money.fraction.digits", "The decimals of money. The default is that of the server's lc_monetary.").range(0, 10),
-        Setting::string("unavailable.value.placeholder", "What stands for a TOAST value that an update has not changed.")
+        Setting::string("unavailable.value.mode", "Whether a TOAST value that an update has not changed is read from the table, or becomes a placeholder.")
+            .one_of(&["read", "placeholder"]).default("read"),
+        Setting::string("unavailable.value.placeholder", "What stands for such a value if it is not read.")
             .alias("toasted.value.placeholder").check(|text| demand(!text.is_empty(), "It must not be empty.")).default(crate::toast::PLACEHOLDER),
         Setting::string("event.converting.failure.handling.mode", "Whether a value that its schema cannot hold becomes a null with a warning, a null without one, or a bad record.")
             .one_of(&["warn", "skip", "fail"]).default("warn"),
@@ -239,7 +242,7 @@ fn values() -> Vec<Setting> {
 fn events() -> Vec<Setting> {
     vec![
         Setting::boolean("tombstones.on.delete", "Whether a tombstone follows each delete.").default(true),
-        Setting::list("skipped.operations", "The operations without events: c, u, d, t, or none.").check(check_operations).default("t"),
+        Setting::list("skipped.operations", "The operations without events: c, u, d, t, or none. The default is none, and t with Debezium's class or with transforms.").check(check_operations),
         Setting::string("truncate.handling.mode", "The older way to ask for truncate events.").one_of(&["skip", "include"]),
         Setting::boolean("skip.messages.without.change", "Whether an update that changes no included column gets no event. It needs REPLICA IDENTITY FULL.").default(false),
         Setting::boolean("provide.transaction.metadata", "Whether events name their transaction, and a topic has its start and end.").default(false),
@@ -268,8 +271,8 @@ fn harmless(definition: Definition) -> Definition {
         )
         .harmless(
             &["snapshot.max.threads", "snapshot.max.threads.multiplier", "legacy.snapshot.max.threads", "snapshot.isolation.mode", "snapshot.tables.order.by.row.count",
-                "incremental.snapshot.", "read.only", "snapshot.mode.configuration.based.snapshot.schema", "snapshot.mode.configuration.based.snapshot.on.schema.error"],
-            "A snapshot reads its tables one by one in a consistent transaction, and writes nothing to the database.",
+                "incremental.snapshot.", "snapshot.lock.timeout.ms", "read.only", "snapshot.mode.configuration.based.snapshot.schema", "snapshot.mode.configuration.based.snapshot.on.schema.error"],
+            "A snapshot reads its tables one by one in short statements, does not wait for locks, and writes nothing to the database.",
         )
         .harmless(
             &["slot.max.retries", "slot.retry.delay.ms", "retriable.restart.connector.wait.ms", "errors.max.retries", "errors.retry.delay.initial.ms"],

@@ -88,32 +88,26 @@ fn execute<E: Env>(task: &mut Task<E>, data: &str) -> Result<(), String> {
         wants.push((oid, condition.filter(|it| !it.trim().is_empty())));
     }
     for (oid, condition) in wants {
-        let cause = "A signal has asked for a snapshot.".to_owned();
-        task.ledger.edit(oid, |it| {
-            it.want(Want {
-                cause,
-                condition,
-                is_ordered: true,
-            })
-        });
+        let want = Want::ordered("A signal has asked for a snapshot.", condition);
+        task.ledger.edit(oid, |it| it.want(want));
     }
     Ok(())
 }
 
-/// Withdraws the snapshots that have not begun.
+/// Withdraws snapshots, also one that is running.
 fn stop<E: Env>(task: &mut Task<E>, data: &str) -> Result<(), String> {
     let patterns = Some(parse(data)?.data_collections).filter(|it| !it.is_empty());
     for oid in tables(task, &patterns.unwrap_or_else(|| vec![".*".to_owned()]))? {
         task.ledger.edit(oid, |entry| {
-            if let Some(want) = entry
-                .wanted
-                .take()
-                .filter(|it| !it.is_ordered || entry.written.is_empty())
-            {
-                entry.miss(&format!(
-                    "{} A signal has withdrawn its snapshot.",
-                    want.cause
-                ));
+            entry.interrupt(Some(Vec::new()));
+            let Some(want) = entry.wanted.take() else {
+                return;
+            };
+            let cause = format!("{} A signal has withdrawn its snapshot.", want.cause);
+            if want.clears {
+                entry.doubt(cause.trim());
+            } else if !want.is_ordered || want.is_first() || want.is_whole() && (entry.written.is_empty() || want.done.is_some()) {
+                entry.miss(cause.trim());
             }
         });
     }

@@ -15,6 +15,8 @@ use super::visibility::Visibility;
 use crate::pgoutput::{Lsn, Malformed};
 use crate::wire::{Connection, identifier, literal};
 
+/// The comment of a publication that the source has created.
+pub(super) const OWN_PUBLICATION: &str = "Ottla Connect adds and removes the tables of this publication.";
 pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 pub(super) struct Survey {
@@ -25,6 +27,16 @@ pub(super) struct Survey {
     pub classes: BTreeMap<u32, Class>,
     /// The published tables that pass the filters.
     pub tables: BTreeMap<u32, Published>,
+    /// The foreign tables, each with the table of which it is a partition or an heir, or 0.
+    pub foreign: Vec<(Place, u32)>,
+}
+
+/// How a query names a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    pub schema: String,
+    pub name: String,
+    pub is_partitioned: bool,
 }
 
 #[derive(Default)]
@@ -33,6 +45,8 @@ pub(super) struct Publication {
     pub oid: u32,
     /// Its OID, the transaction that has altered it last, and what can be altered without a gap.
     pub version: String,
+    /// Whether it has the comment [`OWN_PUBLICATION`].
+    pub is_own: bool,
     pub has_all: bool,
     pub via_root: bool,
     /// The codes of the operations that it publishes.
@@ -42,6 +56,7 @@ pub(super) struct Publication {
 }
 
 /// A row of `pg_class`.
+#[derive(Default)]
 pub(super) struct Class {
     pub schema: String,
     pub name: String,
@@ -51,8 +66,14 @@ pub(super) struct Class {
     pub parent: u32,
     /// The row of `pg_publication_rel`.
     pub grant: Option<u32>,
-    /// Whether PostgreSQL allows updates and deletes once it is published.
+    /// The tables from which it inherits, unless it is a partition.
+    pub bases: Vec<u32>,
+    /// Whether it has a replica identity.
     pub has_identity: bool,
+    /// Whether it has a primary key that is not deferrable. Its new partitions get that as their identity.
+    pub has_primary_key: bool,
+    /// `s` if its identity has a stored generated column, and `v` for a virtual one.
+    generated_identity: String,
     /// `d`, `f` or `n`, or `i` and the name of an index.
     pub identity: String,
     pub file: u32,
@@ -65,6 +86,8 @@ pub(super) struct Class {
     moved_by: u32,
     is_born_in_schema: bool,
     key: Vec<i16>,
+    /// The numbers of columns differ between partitions.
+    key_names: Vec<Option<String>>,
     key_index: u32,
     newest_column: i16,
     partitions: Vec<u32>,
@@ -135,7 +158,7 @@ impl Survey {
             "SELECT pg_current_snapshot(), {WAL_END}, p.oid, \
                concat_ws(' ', p.oid, p.xmin, concat(pubowner, pubviaroot, to_json(p)->>'pubgencols')), puballtables, pubviaroot, \
                repeat('c', pubinsert::int) || repeat('u', pubupdate::int) || repeat('d', pubdelete::int) || repeat('t', pubtruncate::int), \
-               to_json(p)->>'pubgencols' \
+               to_json(p)->>'pubgencols', obj_description(p.oid, 'pg_publication') \
              FROM (SELECT) one LEFT JOIN pg_publication p ON pubname = {}",
             literal(&options.publication)
         );
@@ -144,6 +167,7 @@ impl Survey {
             Some(_) => Publication {
                 oid: row.get(2)?,
                 version: row.get(3)?,
+                is_own: row.optional(8) == Some(OWN_PUBLICATION),
                 has_all: row.is_true(4),
                 via_root: row.is_true(5),
                 operations: row.get(6)?,
@@ -163,6 +187,7 @@ impl Survey {
             classes: classes(session, publication.oid).await?,
             publication,
             tables: BTreeMap::new(),
+            foreign: foreign(session).await?,
         };
         let chosen = survey
             .classes
@@ -188,6 +213,25 @@ impl Survey {
         }
     }
 
+    /// The table, or the first of its partitions, in which PostgreSQL refuses updates and deletes once they are published.
+    pub fn without_identity(&self, oid: u32) -> Option<&Class> {
+        let Publication { has_generated, can_list_generated, .. } = self.publication;
+        self.leaves(oid).find(|it| {
+            // Since version 18, all columns of the identity must be published.
+            let generated = &it.generated_identity;
+            let is_withheld = generated.contains('v') || generated.contains('s') && !has_generated && it.column_list.is_none();
+            it.is_logged && (!it.has_identity || can_list_generated && is_withheld)
+        })
+    }
+
+    /// The first partition whose old rows lack columns that the events of the partitioned table need.
+    pub fn with_other_identity(&self, oid: u32) -> Option<&Class> {
+        let key = &self.classes[&oid].key_names;
+        let has_key = |leaf: &Class| !key.is_empty() && key.iter().all(|it| leaf.key_names.contains(it));
+        let mut partitions = self.leaves(oid).filter(|_| self.classes[&oid].is_partitioned);
+        partitions.find(|it| it.has_identity && it.identity != "f" && !has_key(it))
+    }
+
     /// Whether a partition was a part of `root` from its creation, and still has its first file.
     pub fn is_born_in(&self, leaf: u32, root: u32) -> bool {
         self.classes[&leaf].file == leaf
@@ -195,8 +239,18 @@ impl Survey {
                 .all(|it| self.classes[&it].is_born_partition)
     }
 
+    fn leaves(&self, oid: u32) -> impl Iterator<Item = &Class> {
+        let mut waiting = vec![oid];
+        let next = move || {
+            let class = &self.classes[&waiting.pop()?];
+            waiting.extend(&class.partitions);
+            Some(class)
+        };
+        std::iter::from_fn(next).filter(|it| !it.is_partitioned)
+    }
+
     /// The table and its ancestors.
-    fn lineage(&self, oid: u32) -> impl Iterator<Item = u32> {
+    pub fn lineage(&self, oid: u32) -> impl Iterator<Item = u32> {
         let parent =
             |it: &u32| Some(self.classes[it].parent).filter(|it| self.classes.contains_key(it));
         std::iter::successors(Some(oid), parent)
@@ -352,17 +406,33 @@ impl Class {
         format!("{}.{}", self.schema, self.name)
     }
 
+    pub fn place(&self) -> Place {
+        Place {
+            schema: self.schema.clone(),
+            name: self.name.clone(),
+            is_partitioned: self.is_partitioned,
+        }
+    }
+
     pub fn quoted(&self) -> String {
         format!("{}.{}", identifier(&self.schema), identifier(&self.name))
     }
 
+    /// See [`Place::only`].
+    pub fn only(&self) -> String {
+        self.place().only()
+    }
+}
+
+impl Place {
+    pub fn full_name(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
     /// The table for a `FROM` clause. It includes partitions, but not tables that inherit from it.
     pub fn only(&self) -> String {
-        format!(
-            "{}{}",
-            if self.is_partitioned { "" } else { "ONLY " },
-            self.quoted()
-        )
+        let only = if self.is_partitioned { "" } else { "ONLY " };
+        format!("{only}{}.{}", identifier(&self.schema), identifier(&self.name))
     }
 }
 
@@ -386,7 +456,13 @@ async fn classes(session: &mut Connection, publication: u32) -> Result<BTreeMap<
            reltoastrelid, relfilenode, coalesce(i.xmin, '0'), \
            relispartition AND EXISTS (SELECT FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND a.xmin = birth.xmin AND a.cmin = birth.cmin), \
            prattrs, s.oid, coalesce(d.xmin, '0'), d.xmin = birth.xmin AND d.cmin = birth.cmin, \
-           array_to_string(indkey[:indnkeyatts - 1], ' '), relnatts, coalesce(indexrelid, 0) \
+           array_to_string(indkey[:indnkeyatts - 1], ' '), relnatts, coalesce(indexrelid, 0), \
+           (SELECT string_agg(inhparent::text, ' ') FROM pg_inherits WHERE inhrelid = c.oid AND NOT relispartition), \
+           EXISTS (SELECT FROM pg_index own WHERE own.indrelid = c.oid AND own.indisprimary AND own.indimmediate), \
+           (SELECT string_agg(attgenerated::text, '') FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped \
+             AND (relreplident = 'f' OR attnum = ANY(indkey[:indnkeyatts - 1]))), \
+           CASE WHEN relispartition OR relkind = 'p' THEN \
+             (SELECT array_agg(attname) FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY(indkey[:indnkeyatts - 1])) END \
          FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
          JOIN pg_attribute birth ON (birth.attrelid, birth.attnum) = (c.oid, -1) \
          LEFT JOIN pg_inherits i ON inhrelid = c.oid AND relispartition \
@@ -420,6 +496,12 @@ async fn classes(session: &mut Connection, publication: u32) -> Result<BTreeMap<
             key: row.optional(17).map(numbers).unwrap_or_default(),
             newest_column: row.get(18)?,
             key_index: row.get(19)?,
+            bases: (row.optional(20).unwrap_or_default().split(' ')).filter_map(|it| it.parse().ok()).collect(),
+            has_primary_key: row.is_true(21),
+            generated_identity: row.get(22).unwrap_or_default(),
+            key_names: (row.optional(23).and_then(crate::text::array::parse).into_iter().flatten())
+                .map(|it| it.map(Into::into))
+                .collect(),
             partitions: Vec::new(),
         };
         classes.insert(row.get(0)?, class);
@@ -430,4 +512,19 @@ async fn classes(session: &mut Connection, publication: u32) -> Result<BTreeMap<
         }
     }
     Ok(classes)
+}
+
+async fn foreign(session: &mut Connection) -> Result<Vec<(Place, u32)>> {
+    let sql = "SELECT nspname, relname, coalesce((SELECT min(inhparent) FROM pg_inherits WHERE inhrelid = c.oid), 0) \
+        FROM pg_foreign_table JOIN pg_class c ON c.oid = ftrelid JOIN pg_namespace n ON n.oid = relnamespace";
+    let mut tables = Vec::new();
+    for row in session.query(sql).await? {
+        let place = Place {
+            schema: row.get(0)?,
+            name: row.get(1)?,
+            is_partitioned: false,
+        };
+        tables.push((place, row.get(2)?));
+    }
+    Ok(tables)
 }

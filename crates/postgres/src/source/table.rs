@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use connect::{Bytes, Data, Schema, Str, Struct, Type, Value};
+use serde::{Deserialize, Serialize};
 
 use super::catalog::{Column, Definition};
 use super::columns::Mask;
@@ -21,6 +22,8 @@ pub(super) struct Table {
     pub envelope: Schema,
     /// The positions of the columns in the keys of records.
     pub key: Vec<usize>,
+    /// One for each column of `key`.
+    pub key_form: Vec<KeyPart>,
     /// Whether the ledger knows that the topic has records of this table.
     pub has_written: bool,
     /// Whether the old row of a change has all columns of the key, or the ledger knows that it has not.
@@ -31,6 +34,18 @@ pub(super) struct Table {
     is_plain: bool,
     row_schema: Schema,
     key_schema: Option<Schema>,
+}
+
+/// What a column of a key was like when its first record was written. Converters write the schema into a key, and a
+/// key with other bytes goes to another partition. So the schema does not follow a new default or a new label.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeyPart {
+    name: String,
+    type_oid: u32,
+    is_required: bool,
+    default: Option<String>,
+    /// The labels of an enum.
+    labels: Option<String>,
 }
 
 struct Field {
@@ -50,7 +65,8 @@ pub(super) struct Row {
 }
 
 impl Table {
-    pub fn new(definition: Definition, options: &Options) -> Table {
+    /// `known` is the form of the keys that the topic has.
+    pub fn new(definition: Definition, options: &Options, known: &[KeyPart]) -> Table {
         let full_name = format!("{}.{}", definition.schema, definition.name);
         let names = Vec::from_iter(definition.columns.iter().map(|it| it.name.as_str()));
         let empty = Schema::of(Type::Boolean);
@@ -66,6 +82,7 @@ impl Table {
                 .key(&full_name, &names)
                 .unwrap_or_else(|| definition.key.clone()),
             definition,
+            key_form: Vec::new(),
             has_written: false,
             has_old_keys: true,
             fields: Vec::new(),
@@ -78,6 +95,20 @@ impl Table {
             .key
             .iter()
             .all(|it| table.definition.columns[*it].is_identity);
+        for position in &table.key {
+            let column = &mut table.definition.columns[*position];
+            let is_same = |it: &&KeyPart| it.name == column.name && it.type_oid == column.type_oid;
+            let part = known.iter().find(is_same).cloned().unwrap_or_else(|| KeyPart {
+                name: column.name.clone(),
+                type_oid: column.type_oid,
+                is_required: column.is_required,
+                default: column.default.clone(),
+                labels: None,
+            });
+            // The catalog knows nothing of a table that was dropped meanwhile.
+            column.is_required |= part.is_required && column.type_name.is_empty();
+            table.key_form.push(part);
+        }
         table.build(options);
         table
     }
@@ -182,6 +213,11 @@ impl Table {
             .all(|(cells, it)| !it.is_shown || is_same(cells))
     }
 
+    /// The names of the fields of its keys.
+    pub fn key_fields(&self) -> impl Iterator<Item = &str> {
+        self.key.iter().map(|it| self.fields[*it].name.as_str())
+    }
+
     pub fn needs(&self, position: usize) -> bool {
         self.fields[position].is_needed
     }
@@ -243,11 +279,9 @@ impl Table {
             .iter()
             .all(|it| it.is_shown && it.mask.is_none());
         let name = |part| options.names.schema(&self.topic, part);
-        let key = self.key.iter().map(|it| {
-            (
-                &self.fields[*it].name,
-                self.fields[*it].mapping.schema.clone(),
-            )
+        let key = self.key.iter().zip(&mut self.key_form).map(|(position, part)| {
+            let schema = part.schema(&self.definition, *position, options);
+            (&self.fields[*position].name, schema)
         });
         self.key_schema =
             (!self.key.is_empty()).then(|| Schema::structure(key).name(name("Key")).build());
@@ -261,6 +295,19 @@ impl Table {
             .optional(true)
             .build();
         self.envelope = events::envelope_schema(name("Envelope"), &self.row_schema);
+    }
+}
+
+impl KeyPart {
+    fn schema(&mut self, definition: &Definition, position: usize, options: &Options) -> Schema {
+        let mut column = definition.columns[position].clone();
+        column.is_required &= self.is_required;
+        column.default.clone_from(&self.default);
+        let mut schema = Field::new(definition, &column, true, options).mapping.schema.to_builder();
+        if let Some((_, labels)) = schema.parameters.iter_mut().find(|(name, _)| name == "allowed") {
+            *labels = self.labels.get_or_insert_with(|| labels.to_string()).as_str().into();
+        }
+        schema.build()
     }
 }
 

@@ -8,9 +8,10 @@ use env::Mono;
 
 use super::drift::{self, Probes};
 use super::ledger::{Ledger, Want};
-use super::survey::{self, Survey};
+use super::publication::Failures;
+use super::survey::{self, Place, Survey};
 use super::visibility::Visibility;
-use super::{Task, publication};
+use super::{Task, publication, shortfalls};
 use crate::pgoutput::Lsn;
 use crate::wire::{Connection, Row};
 
@@ -26,6 +27,12 @@ const PROBED_ROWS: u32 = 10_000;
 pub(super) struct Watch {
     /// What the last survey has seen.
     pub visibility: Visibility,
+    /// The names that it has seen.
+    pub places: BTreeMap<u32, Place>,
+    /// The partitioned tables that have got other names. PostgreSQL does not describe them again in the stream.
+    pub renamed_roots: Vec<u32>,
+    /// Whether the next tick takes a survey, however recent the last one is.
+    pub is_due: bool,
     surveyed_at: Option<(Mono, Lsn)>,
     pause: Duration,
     /// For each table, the end of the WAL at the survey that has found its last change.
@@ -35,14 +42,13 @@ pub(super) struct Watch {
     suspects: BTreeMap<u32, Option<Lsn>>,
     /// The keys of the troubles that the last survey has raised.
     raised: BTreeSet<String>,
-    /// See [`publication::extend`].
-    failures: BTreeMap<u32, String>,
+    failures: Failures,
 }
 
 impl Watch {
-    /// Whether the stream has passed all that the last survey of the table has seen.
-    pub fn is_settled(&self, oid: u32, position: Lsn) -> bool {
-        self.changed_at.get(&oid).is_none_or(|it| position >= *it)
+    /// The position that the stream must pass before the table is copied. Its older changes can have other values.
+    pub fn changed_at(&self, oid: u32) -> Lsn {
+        self.changed_at.get(&oid).copied().unwrap_or_default()
     }
 
     /// Runs about once a second, with the server's present state.
@@ -67,26 +73,24 @@ impl Watch {
                 }
             }
         }
-        if task.offset.repeat.is_none() {
+        if task.offset.deferred.is_none() {
             for oid in task.ledger.select(|it| {
-                it.covered
-                    .as_ref()
-                    .is_some_and(|(_, end)| position.0 > *end)
+                it.copying.is_none() && it.covered.as_ref().is_some_and(|(_, end)| position.0 > *end)
             }) {
                 task.ledger.edit(oid, |it| it.covered = None);
             }
         }
-        drift::compare_topics(&mut task.ledger);
-        if task.offset.repeat.is_none() && self.surveyed_at.is_some_and(|(_, end)| position >= end)
+        drift::compare_topics(&mut task.ledger, &task.options);
+        if task.offset.deferred.is_none() && task.offset.snapshot.is_none() && self.surveyed_at.is_some_and(|(_, end)| position >= end)
         {
             drift::forget_gone(&mut task.ledger);
         }
-        let pause = if *visibility == self.visibility {
+        let pause = if *visibility == self.visibility && !self.failures.has_met_lock() {
             self.pause.max(PAUSE_IDLE)
         } else {
             self.pause
         };
-        if self
+        if self.is_due || self
             .surveyed_at
             .is_none_or(|(at, _)| task.now().since(at) >= pause)
         {
@@ -95,14 +99,14 @@ impl Watch {
         Ok(())
     }
 
-    /// Extends the publication, and compares the catalog with the ledger.
+    /// Maintains the publication, and compares the catalog with the ledger.
     pub async fn survey<E: Env>(
         &mut self,
         task: &mut Task<E>,
         session: &mut Connection,
         is_start: bool,
     ) -> Result<()> {
-        let (survey, added) = self.extend(task, session, is_start).await?;
+        let (survey, added) = self.maintain(task, session).await?;
         if task.offset.newest_table.is_none() && task.ledger.iter().next().is_none() {
             // An offset without a ledger says nothing about the tables, except for those that were just added.
             drift::adopt(&mut task.ledger, &mut task.offset, &task.options, &survey);
@@ -111,14 +115,8 @@ impl Watch {
                 .filter(|it| survey.tables.contains_key(it))
             {
                 task.ledger.edit(oid, |entry| {
-                    let cause = "It has joined the publication.".to_owned();
-                    let want = Want {
-                        cause,
-                        condition: None,
-                        is_ordered: true,
-                    };
-                    (entry.copying, entry.wanted) =
-                        (None, task.options.copies(&entry.name).then_some(want));
+                    let want = Want::ordered("It has joined the publication.", None);
+                    entry.wanted = task.options.copies(&entry.name).then_some(want);
                 });
             }
         }
@@ -144,40 +142,43 @@ impl Watch {
         self.report(task, &survey)
     }
 
-    /// Returns a survey after the tables were added that the settings ask for, and those tables.
-    pub async fn extend<E: Env>(
+    /// Returns a survey after the publication was altered as the settings ask, and the tables that have joined it.
+    pub async fn maintain<E: Env>(
         &mut self,
         task: &Task<E>,
         session: &mut Connection,
-        is_start: bool,
     ) -> Result<(Survey, Vec<u32>)> {
         let start = task.now();
-        let mut survey = take(task, session).await?;
+        let before = take(task, session).await?;
         self.pause = PAUSE_MIN.max(task.now().since(start) * PAUSE_FACTOR);
-        let mut added = Vec::new();
-        if !task.only_reads() {
-            if survey.publication.oid == 0 {
-                return Err(publication::lost(&task.options));
-            }
-            let settings = task.context.settings();
-            (added, self.failures) =
-                publication::extend(session, settings, &task.options, &survey, is_start).await?;
-            if !added.is_empty() {
-                survey = take(task, session).await?;
-            }
+        if task.only_reads() {
+            return Ok((before, Vec::new()));
         }
-        Ok((survey, added))
+        if before.publication.oid == 0 {
+            return Err(publication::lost(&task.options));
+        }
+        let settings = task.context.settings();
+        let mut altered = publication::maintain(session, settings, &task.options, &before, &mut self.failures).await?;
+        if altered.is_empty() {
+            return Ok((before, altered));
+        }
+        altered.retain(|it| !before.tables.contains_key(it));
+        Ok((take(task, session).await?, altered))
     }
 
     /// Shows what is wrong at present, and ends the troubles that have passed.
     pub fn report<E: Env>(&mut self, task: &mut Task<E>, survey: &Survey) -> Result<()> {
         self.visibility = survey.visibility.clone();
         self.surveyed_at = Some((task.now(), survey.wal_end));
+        self.is_due = false;
+        let places = survey.classes.iter().map(|(oid, it)| (*oid, it.place()));
+        let earlier = std::mem::replace(&mut self.places, places.collect());
+        let renamed = (self.places.iter()).filter(|(oid, it)| it.is_partitioned && earlier.get(oid) != Some(it));
+        self.renamed_roots.extend(renamed.map(|(oid, _)| *oid));
         if task.context.is_trial() {
             return Ok(());
         }
-        let mut troubles =
-            publication::shortfalls(&task.context, &task.options, survey, &self.failures);
+        let mut troubles = shortfalls::find(task.context.settings(), &task.options, survey, &self.failures);
         if task
             .context
             .settings()
@@ -185,11 +186,11 @@ impl Watch {
             == "fail"
             && let Some(trouble) = troubles
                 .iter()
-                .find(|it| it.subject == publication::GUARDRAIL)
+                .find(|it| it.subject == shortfalls::GUARDRAIL)
         {
             return Err(Error::fatal(trouble));
         }
-        for pair in drift::compare_topics(&mut task.ledger) {
+        for pair in drift::compare_topics(&mut task.ledger, &task.options) {
             let [first, second] = <[u32; 2]>::from(pair)
                 .map(|it| task.ledger.get(it).expect("the pair is from the ledger"));
             troubles.push(Trouble::warning(

@@ -55,6 +55,26 @@ pub(crate) struct Frame {
 /// A row of a small result.
 pub(crate) struct Row(Vec<Option<String>>);
 
+/// The rows of a result, as they have arrived.
+#[derive(Default)]
+pub(crate) struct RawRows {
+    pub columns: Vec<Origin>,
+    /// Each is for [`Tuple::of_data_row`].
+    pub rows: Vec<Bytes>,
+    pub bytes: usize,
+    /// Whether further rows were discarded.
+    pub is_cut: bool,
+}
+
+/// Where a column of a result comes from. The numbers of an expression's table and column are 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub table: u32,
+    pub column: i16,
+    /// The type and its modifier. For a domain, they are those of its base type.
+    pub kind: (u32, i32),
+}
+
 impl Connection {
     /// Runs statements, and returns the rows of all.
     pub async fn query(&mut self, sql: &str) -> Result<Vec<Row>> {
@@ -66,7 +86,31 @@ impl Connection {
         within(timer, rows).await
     }
 
-    /// Limits the time of each later call of [`Connection::query`] and [`Connection::receive_soon`].
+    /// Runs statements, of which only one has a result. The rows behind the one that reaches `bytes_max` are discarded.
+    pub async fn query_raw(&mut self, sql: &str, bytes_max: usize) -> Result<RawRows> {
+        let timer = self.limit.map(|it| (it, (self.sleep)(it)));
+        let mut result = RawRows::default();
+        let keep = |frame: Frame| {
+            match frame.tag {
+                backend::ROW_DESCRIPTION_TAG => result.columns = Origin::parse_all(&frame.body)?,
+                backend::DATA_ROW_TAG if result.bytes >= bytes_max => result.is_cut = true,
+                backend::DATA_ROW_TAG => {
+                    result.bytes += frame.body.len();
+                    result.rows.push(frame.body);
+                }
+                _ => {}
+            }
+            Ok(())
+        };
+        let read = async {
+            self.start_query(sql).await?;
+            self.responses(keep).await
+        };
+        within(timer, read).await?;
+        Ok(result)
+    }
+
+    /// Limits the time of each later query, and of [`Connection::receive_soon`].
     pub fn limit(&mut self, limit: Option<Duration>) {
         self.limit = limit;
     }
@@ -196,18 +240,27 @@ impl Connection {
         Ok(self.stream.flush().await?)
     }
 
-    /// Reads until the server is ready for the next query.
     async fn rows(&mut self) -> Result<Vec<Row>> {
-        let (mut rows, mut first_failure) = (Vec::new(), None);
+        let mut rows = Vec::new();
+        let keep = |frame: Frame| {
+            if frame.tag == backend::DATA_ROW_TAG {
+                rows.push(Row::parse(&frame.body)?);
+            }
+            Ok(())
+        };
+        self.responses(keep).await?;
+        Ok(rows)
+    }
+
+    /// Reads until the server is ready for the next query.
+    async fn responses(&mut self, mut keep: impl FnMut(Frame) -> Result<()>) -> Result<()> {
+        let mut first_failure = None;
         loop {
             match self.receive().await {
-                Ok(frame) if frame.tag == backend::DATA_ROW_TAG => {
-                    rows.push(Row::parse(&frame.body)?)
-                }
                 Ok(frame) if frame.tag == backend::READY_FOR_QUERY_TAG => {
-                    return first_failure.map_or(Ok(rows), Err);
+                    return first_failure.map_or(Ok(()), Err);
                 }
-                Ok(_) => {}
+                Ok(frame) => keep(frame)?,
                 Err(failure) if failure.code().is_empty() => {
                     return Err(first_failure.unwrap_or(failure));
                 }
@@ -227,6 +280,23 @@ async fn within<T>(
     match env::race(work, timer).await {
         env::Either::First(result) => result,
         env::Either::Second(()) => Err(Failure::timeout(limit)),
+    }
+}
+
+impl Origin {
+    fn parse_all(body: &[u8]) -> Result<Vec<Origin>> {
+        let mut reader = Reader(body);
+        let parse = |reader: &mut Reader<'_>| {
+            let (_name, table, column) = (reader.terminated()?, reader.u32()?, reader.u16()?);
+            let (type_oid, _size, modifier) = (reader.u32()?, reader.u16()?, reader.u32()?);
+            let _format = reader.u16()?;
+            Ok(Origin {
+                table,
+                column: column.cast_signed(),
+                kind: (type_oid, modifier.cast_signed()),
+            })
+        };
+        (0..reader.u16()?).map(|_| parse(&mut reader)).collect()
     }
 }
 
