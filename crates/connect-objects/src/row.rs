@@ -64,7 +64,12 @@ impl Metadata {
     }
 
     /// The value for [`Metadata::schema`].
-    pub fn value(self, SinkRecord { record, original }: &SinkRecord) -> Value {
+    pub fn value(
+        self,
+        SinkRecord {
+            record, original, ..
+        }: &SinkRecord,
+    ) -> Value {
         match self {
             Metadata::Topic => original.at.topic.clone().into(),
             Metadata::Partition => original.at.partition.into(),

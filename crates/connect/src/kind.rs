@@ -6,8 +6,8 @@ use env::Env;
 use futures_util::future::BoxFuture;
 
 use crate::{
-    Assignment, Batch, Claim, Commits, Connector, Context, Delivery, Description, Flush, Mistakes,
-    Offset, Offsets, Result, Settings, Sink, SinkContext, Source, TopicPartition,
+    Assignment, Batch, Claim, Commits, Config, Connector, Context, Delivery, Description, Flush,
+    Gap, Mistakes, Offset, Offsets, Result, Settings, Sink, SinkContext, Source, TopicPartition,
 };
 
 pub(crate) struct Kind<E: Env> {
@@ -29,6 +29,7 @@ pub(crate) enum Role<E: Env> {
 pub(crate) struct SourceKind<E: Env> {
     pub resumes: bool,
     pub owns_topics: bool,
+    pub repeats_snapshots: fn(&Config) -> bool,
     pub open: fn(Context<E>, &Offsets) -> BoxFuture<'_, Result<Box<dyn AnySource<E>>>>,
     pub alter_offsets: for<'a> fn(&'a Context<E>, &'a Offsets) -> BoxFuture<'a, Result<()>>,
 }
@@ -47,6 +48,7 @@ impl<E: Env> Kind<E> {
             Role::Source(SourceKind {
                 resumes: S::RESUMES,
                 owns_topics: S::OWNS_TOPICS,
+                repeats_snapshots: S::repeats_snapshots,
                 open: |context, offsets| {
                     Box::pin(async move { Ok(Box::new(S::open(context, offsets).await?) as _) })
                 },
@@ -137,6 +139,7 @@ impl<E: Env, S: Source<E>> AnySource<E> for S {
 pub(crate) trait AnySink<E>: Send {
     fn deliver(&mut self, delivery: Delivery) -> BoxFuture<'_, Result<()>>;
     fn make_durable(&mut self, reason: Flush) -> BoxFuture<'_, Result<()>>;
+    fn on_gap<'a>(&'a mut self, gap: &'a Gap) -> BoxFuture<'a, Result<()>>;
     fn end(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
@@ -147,6 +150,10 @@ impl<E: Env, S: Sink<E>> AnySink<E> for S {
 
     fn make_durable(&mut self, reason: Flush) -> BoxFuture<'_, Result<()>> {
         Box::pin(self.flush(reason))
+    }
+
+    fn on_gap<'a>(&'a mut self, gap: &'a Gap) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.missed(gap))
     }
 
     fn end(self: Box<Self>) -> BoxFuture<'static, ()> {

@@ -33,12 +33,12 @@ pub mod verify;
 mod worker;
 
 pub use access::{Access, Keys, Machine};
+pub use api::assignment::{Assignment, Gap, GapCause, Position, TopicFacts};
 pub use api::connector::{Claim, Connector, Description};
 pub use api::context::{Context, Report, Resources};
-pub use api::sink::{
-    Assignment, Commits, Delivery, Flush, Position, Sink, SinkContext, SinkRecord, SinkRequest,
-    TopicFacts,
-};
+pub use api::event::{Begin, Event, EventKind};
+pub use api::peers::Place;
+pub use api::sink::{Commits, Delivery, Flush, Sink, SinkContext, SinkRecord, SinkRequest};
 pub use api::source::{Batch, Offsets, Source};
 pub use api::trouble::Trouble;
 pub use client::{ConsumerRecord, Offset, TopicPartition};

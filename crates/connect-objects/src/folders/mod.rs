@@ -39,7 +39,9 @@ impl Folders {
     /// `opened_ms` is the time at which the record's range was opened.
     pub fn of(
         &self,
-        SinkRecord { record, original }: &SinkRecord,
+        SinkRecord {
+            record, original, ..
+        }: &SinkRecord,
         opened_ms: i64,
     ) -> Result<String> {
         let filled = self.path.fill(record, |out, value| {

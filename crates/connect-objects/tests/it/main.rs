@@ -155,7 +155,12 @@ fn delivered(at: &TopicPartition, offset: i64, record: Record) -> SinkRecord {
         value: None,
         headers: Vec::new(),
     };
-    SinkRecord { record, original }
+    let event = connect::Event::of(&record, &original);
+    SinkRecord {
+        record,
+        original,
+        event,
+    }
 }
 
 #[test]

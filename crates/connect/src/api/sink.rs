@@ -7,7 +7,8 @@ use env::Env;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    Connector, ConsumerRecord, Context, Error, Offset, Record, Result, Str, TopicPartition,
+    Assignment, Connector, ConsumerRecord, Context, Error, Event, Gap, Offset, Position, Record,
+    Result, TopicPartition,
 };
 
 /// A task that writes the records of a fixed set of partitions to another system.
@@ -38,6 +39,12 @@ pub trait Sink<E: Env>: Connector<E> {
 
     /// Makes all records durable that `put` has got. It is called about once a second, and before `close`.
     fn flush(&mut self, reason: Flush) -> impl Future<Output = Result<()>> + Send;
+
+    /// Decides whether the task goes on behind a gap. It is called behind `open`, or between two calls of `put`.
+    /// After an error, the next task gets the same gap, until a user changes the offset.
+    fn missed(&mut self, gap: &Gap) -> impl Future<Output = Result<()>> + Send {
+        std::future::ready(gap.stop_at_loss())
+    }
 
     /// Ends the task in an orderly way. It is not called after an error or a crash.
     fn close(self) -> impl Future<Output = ()> + Send {
@@ -72,78 +79,6 @@ pub enum Flush {
     Closing,
 }
 
-/// The partitions of a task, and where it starts to read them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Assignment {
-    pub(crate) committed: BTreeMap<TopicPartition, Option<Position>>,
-    pub(crate) resumed: BTreeMap<TopicPartition, Offset>,
-    pub(crate) topics: BTreeMap<Str, TopicFacts>,
-}
-
-/// What the brokers know of a topic when a task is opened.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TopicFacts {
-    /// A topic that is deleted and created again gets another id. Old brokers have none.
-    pub id: Option<String>,
-    /// The number of all its partitions.
-    pub partitions: usize,
-}
-
-/// A committed offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// The offset of the first record that is not stored yet.
-    pub offset: Offset,
-    /// A note of the sink, of up to 4,096 bytes.
-    pub metadata: Str,
-}
-
-impl Assignment {
-    /// An assignment of partitions with their committed offsets.
-    #[must_use]
-    pub fn new(committed: BTreeMap<TopicPartition, Option<Position>>) -> Assignment {
-        Assignment {
-            committed,
-            ..Assignment::default()
-        }
-    }
-
-    /// The facts about an assigned topic. A sink that stores offsets must store the id with them. The worker
-    /// opens a new task when the id or the number of partitions changes.
-    #[must_use]
-    pub fn topic(&self, name: &str) -> Option<&TopicFacts> {
-        self.topics.get(&Str::from(name))
-    }
-
-    /// The partitions, in order.
-    pub fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.committed.keys()
-    }
-
-    /// The committed offset of a partition. Without one, the task reads from the start.
-    #[must_use]
-    pub fn committed(&self, partition: &TopicPartition) -> Option<&Position> {
-        self.committed.get(partition)?.as_ref()
-    }
-
-    /// Starts to read a partition at `offset`, whatever is committed.
-    ///
-    /// # Panics
-    /// The partition is not assigned.
-    pub fn resume_at(&mut self, partition: &TopicPartition, offset: Offset) {
-        assert!(self.committed.contains_key(partition), "not assigned");
-        self.resumed.insert(partition.clone(), offset);
-    }
-
-    /// The offset at which the task starts to read a partition, or `None` for the start of the log.
-    #[must_use]
-    pub fn start(&self, partition: &TopicPartition) -> Option<Offset> {
-        let committed = self.committed(partition).map(|it| it.offset);
-        self.resumed.get(partition).copied().or(committed)
-    }
-}
-
 /// Records for a sink. Those of one partition are in order.
 #[derive(Clone, Debug, Default)]
 pub struct Delivery {
@@ -160,6 +95,8 @@ pub struct SinkRecord {
     pub record: Record,
     /// The record as it is in its topic. `original.at` and `original.offset` identify it.
     pub original: ConsumerRecord,
+    /// What the record was before the transforms.
+    pub event: Event,
 }
 
 /// The [`Context`] of a sink's task. Its own methods work during `open`, `put` and `flush`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use env::Env;
 
-use crate::{Connector, Context, Error, Json, Record, Result};
+use crate::{Config, Connector, Context, Error, Json, Record, Result};
 
 /// A task that reads another system.
 ///
@@ -20,6 +20,12 @@ pub trait Source<E: Env>: Connector<E> {
     /// Whether the connector names its topics after what it reads, so that a second writer is a mistake. The status
     /// then shows each such topic that another source has written to.
     const OWNS_TOPICS: bool = false;
+
+    /// Whether a connector with this configuration serves [`Context::snapshot_requests`] for the topics that it writes.
+    /// Its variables are not replaced, and its secrets can be encrypted.
+    fn repeats_snapshots(_config: &Config) -> bool {
+        false
+    }
 
     /// Starts a task. `offsets` are the committed ones of all tasks of the connector. No earlier task can
     /// commit any more, but it may still be connected to the other system.

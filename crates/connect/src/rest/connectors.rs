@@ -331,10 +331,15 @@ pub(super) async fn delete<E: Env>(shared: &Shared<E>, name: &str) -> Handled {
         .await?
         .ok_or_else(|| not_found(name))?;
     tracing::info!(connector = name, "deleted a connector");
-    if status::reset_topics(shared, name).await.is_err() {
+    let forgotten = super::skipped::forget(shared, name).await;
+    if status::reset_topics(shared, name)
+        .await
+        .and(forgotten)
+        .is_err()
+    {
         tracing::warn!(
             connector = name,
-            "the list of a deleted connector's topics remains"
+            "a deleted connector's warnings or the list of its topics remain"
         );
     }
     let plan = shared.plan(&old).await;

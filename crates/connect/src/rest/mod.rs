@@ -7,6 +7,7 @@ mod loggers;
 mod metrics;
 mod offsets;
 mod plugins;
+mod skipped;
 mod status;
 
 use std::fmt::Display;
@@ -176,6 +177,7 @@ async fn route<E: Env>(
         ("PUT", ["connectors", name, "topics", "reset"]) => {
             status::reset_topics(shared, name).boxed()
         }
+        ("DELETE", ["connectors", name, "skipped"]) => skipped::clear(shared, name).boxed(),
         ("GET", ["connectors", name, "offsets"]) => offsets::show(shared, name).boxed(),
         ("PATCH", ["connectors", name, "offsets"]) => offsets::alter(shared, name, body).boxed(),
         ("DELETE", ["connectors", name, "offsets"]) => offsets::reset(shared, name).boxed(),
@@ -204,6 +206,7 @@ fn refuse(path: &[&str]) -> Response {
         ["connectors"] => "GET, POST",
         ["connectors", _] => "GET, DELETE",
         ["connectors", _, "config"] => "GET, PUT, PATCH",
+        ["connectors", _, "skipped"] => "DELETE",
         ["connectors", _, "offsets"] => "GET, PATCH, DELETE",
         ["connectors", _, "restart"] | ["connectors", _, "tasks", _, "restart"] => "POST",
         ["connectors", _, "pause" | "resume" | "stop"] | ["connectors", _, "topics", "reset"] => {

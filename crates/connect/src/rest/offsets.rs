@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use client::table::TableError;
 use client::{CommittedOffset, ErrorCode};
-use env::Env;
+use env::{Clock, Env};
 use serde::Deserialize;
 
 use super::{Handled, Object, Response, find, not_found, parse};
 use crate::kind::{Role, SinkKind, SinkOffsets, SourceKind};
+use crate::run::notes;
 use crate::run::sink::group_id;
 use crate::run::source::take_over;
-use crate::store::{SourceOffsets, Stored, Target, TaskId};
+use crate::store::{Bookmark, SourceOffsets, Stored, Subject, Target, TaskId};
 use crate::worker::Shared;
 use crate::{Error, ErrorKind, Json, Offset, Offsets, TopicPartition, json};
 
@@ -40,9 +41,16 @@ pub(super) async fn show<E: Env>(shared: &Shared<E>, name: &str) -> Handled {
                 json!({"kafka_partition": at.partition, "kafka_topic": at.topic.as_str()});
             json!({"partition": partition, "offset": {"kafka_offset": offset.0}})
         };
-        sink_offsets(shared, name)
-            .await?
+        let mut offsets = bookmarks(shared, name).await?;
+        offsets.extend(
+            sink_offsets(shared, name)
+                .await?
+                .into_iter()
+                .map(|(at, it)| (at, Some(it))),
+        );
+        offsets
             .into_iter()
+            .filter_map(|(at, it)| Some((at, it?)))
             .map(entry)
             .collect()
     };
@@ -202,11 +210,57 @@ async fn change_sink<E: Env>(
                 .map_err(failed)?,
         );
     }
+    let version = stopped(shared, name).await?.version;
+    let bookmark = |offset: Offset| Bookmark {
+        offset: offset.0,
+        passed: offset.0,
+        is_committed: true,
+        version,
+        time_ms: shared.env.clock().wall().0,
+        ..Bookmark::default()
+    };
+    let changed = offsets
+        .iter()
+        .filter(|(at, _)| results.get(at).is_none_or(Result::is_ok));
+    let changed =
+        Vec::from_iter(changed.map(|(at, it)| (Subject::bookmark(name, at), it.map(bookmark))));
+    (notes::write(shared, &changed).await).map_err(|error| Response::error(500, error))?;
     results.into_iter().try_for_each(|(at, result)| {
         result.map_err(|error| {
             Response::error(400, format!("The offset of {at} was not modified: {error}"))
         })
     })
+}
+
+/// The partitions with a bookmark, each with the offset that counts if the group's has expired.
+async fn bookmarks<E: Env>(shared: &Shared<E>, name: &str) -> Handled<SinkOffsets> {
+    shared.statuses.catch_up().await?;
+    let all = shared.statuses.read(|stored| {
+        let partitions = stored
+            .notes
+            .bookmarks
+            .get(name)
+            .into_iter()
+            .flat_map(|it| it.keys());
+        Vec::from_iter(
+            partitions.map(|at| (at.clone(), stored.notes.substitute(name, at).cloned())),
+        )
+    });
+    let mut names = Vec::from_iter(all.iter().map(|(at, _)| at.topic.clone()));
+    names.dedup();
+    let mut ids = BTreeMap::new();
+    if !names.is_empty() {
+        let topics = shared.client.admin().describe_topics(&names).await;
+        let topics = topics.map_err(TableError::NotDone)?.into_iter();
+        ids.extend(topics.filter_map(|(name, it)| Some((name, it.ok()?.id.to_string()))));
+    }
+    let offset = |(at, bookmark): (TopicPartition, Option<Bookmark>)| {
+        let is_of_topic =
+            |it: &Bookmark| it.topic_id.is_none() || it.topic_id.as_ref() == ids.get(&at.topic);
+        let offset = bookmark.filter(|it| it.is_committed && is_of_topic(it));
+        (at, offset.map(|it| Offset(it.offset)))
+    };
+    Ok(all.into_iter().map(offset).collect())
 }
 
 /// A sink that keeps offsets in its target can have some for which the group has none.
@@ -226,6 +280,7 @@ async fn all_partitions<E: Env>(
     let mut all: SinkOffsets = sink_offsets(shared, context.name())
         .await?
         .into_keys()
+        .chain(bookmarks(shared, context.name()).await?.into_keys())
         .map(|at| (at, None))
         .collect();
     for (name, topic) in admin

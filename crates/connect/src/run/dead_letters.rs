@@ -1,5 +1,7 @@
 //! Decides what becomes of a bad record, and builds its dead letter.
 
+use std::collections::BTreeMap;
+
 use client::admin::NewTopic;
 use client::{ProducerRecord, TimestampMs};
 use connect_data::RawHeader;
@@ -8,6 +10,8 @@ use env::Env;
 use crate::pipeline::Failure;
 use crate::plain::Plain;
 use crate::plan::secrets::Redactor;
+use crate::store::{Skipped, TaskId};
+use crate::worker::Shared;
 use crate::{Bytes, ConsumerRecord, Context, Error, ErrorKind, Record, Result, Settings, Str};
 
 const MESSAGE_BYTES_MAX: usize = 2048;
@@ -25,6 +29,8 @@ pub(crate) struct DeadLetters {
     logs: bool,
     logs_content: bool,
     redactor: Redactor,
+    /// By topic, what [`DeadLetters::note_skipped`] has not stored yet.
+    skipped: BTreeMap<String, Skipped>,
 }
 
 /// A record as it came from a source or a topic.
@@ -56,6 +62,7 @@ impl DeadLetters {
             logs: settings.boolean("errors.log.enable"),
             logs_content: settings.boolean("errors.log.include.messages"),
             redactor: redactor.clone(),
+            skipped: BTreeMap::new(),
         }
     }
 
@@ -69,7 +76,7 @@ impl DeadLetters {
     /// # Errors
     /// The failure is not the record's fault, or bad records are not tolerated.
     pub fn handle(
-        &self,
+        &mut self,
         original: Original,
         failure: Failure,
         bytes_max: usize,
@@ -92,6 +99,10 @@ impl DeadLetters {
                 "{what}: {message}. With errors.tolerance=all, it becomes a dead letter."
             )));
         }
+        let skipped = self.skipped.entry(original.topic.to_string()).or_default();
+        skipped.count += 1;
+        skipped.last = format!("{what}: {}", message.trim_end_matches('.'));
+        skipped.kept_in = self.topic.as_ref().map(|it| it.name.to_string());
         if self.logs {
             let start = |bytes: &Option<Bytes>| {
                 let bytes = bytes.as_ref().filter(|_| self.logs_content)?;
@@ -111,6 +122,15 @@ impl DeadLetters {
         }
         Ok((self.topic.as_ref())
             .map(|topic| self.letter(&topic.name, original, &failure, message, bytes_max)))
+    }
+
+    /// Puts the records that `handle` has left out into the status. No offset may pass them before that.
+    pub async fn note_skipped<E: Env>(&mut self, shared: &Shared<E>) -> Result<()> {
+        if self.skipped.is_empty() {
+            return Ok(());
+        }
+        let id = TaskId::new(&self.connector, self.task);
+        super::notes::add_skipped(shared, &id, std::mem::take(&mut self.skipped)).await
     }
 
     fn letter(

@@ -5,6 +5,8 @@
 
 mod continuity;
 pub(crate) mod dead_letters;
+mod events;
+pub(crate) mod notes;
 mod placement;
 pub(crate) mod progress;
 pub(crate) mod publisher;

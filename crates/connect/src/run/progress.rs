@@ -8,9 +8,10 @@ use env::{Clock, Env, Mono, Wall};
 use tokio::sync::Notify;
 
 use super::lock;
+use super::notes::skipped_troubles;
 use crate::api::context::TROUBLES_MAX;
 use crate::plan::secrets::Redactor;
-use crate::store::{State, Status, TaskId};
+use crate::store::{Notes, State, Status, Stored, TaskId};
 use crate::worker::Shared;
 use crate::{Error, ErrorKind, Report, Str, Trouble};
 
@@ -21,6 +22,7 @@ const ERROR_BYTES_MAX: usize = 4096;
 
 pub(crate) struct Progress {
     id: TaskId,
+    task_count: usize,
     inner: Mutex<Inner>,
     changed: Arc<Notify>,
 }
@@ -37,6 +39,8 @@ struct Inner {
     /// The lasting troubles that this task has inherited.
     losses: Vec<Trouble>,
     has_inherited: bool,
+    /// The warnings about bad records, which only a user ends.
+    skipped: Vec<Trouble>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -47,16 +51,19 @@ pub(crate) struct Counts {
 }
 
 impl Progress {
-    pub fn new<E: Env>(shared: &Shared<E>, id: &TaskId, task_version: i64) -> Progress {
+    pub fn new<E: Env>(shared: &Shared<E>, id: &TaskId, stored: &Stored) -> Progress {
         let status = Status {
             worker_id: shared.options.worker_id.clone(),
-            task_version,
+            task_version: stored.task_version(id.task),
             ..Status::default()
         };
+        let task_count = stored.task_count;
         Progress {
             id: id.clone(),
+            task_count,
             inner: Mutex::new(Inner {
                 status,
+                skipped: (shared.statuses).read(|it| skipped_troubles(&it.notes, id, task_count)),
                 ..Inner::default()
             }),
             changed: shared.status_changed.clone(),
@@ -130,6 +137,10 @@ impl Progress {
         }
     }
 
+    pub fn follow(&self, notes: &Notes) {
+        lock(&self.inner).skipped = skipped_troubles(notes, &self.id, self.task_count);
+    }
+
     pub fn records(&self) -> u64 {
         self.counts().records
     }
@@ -165,6 +176,7 @@ impl Progress {
         let losses = (inner.losses.iter()).filter(|it| !warnings.contains(it));
         let shown = stalls
             .into_iter()
+            .chain(&inner.skipped)
             .chain(warnings.iter().copied())
             .chain(losses)
             .take(TROUBLES_MAX);

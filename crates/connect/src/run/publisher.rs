@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use client::ProducerRecord;
 use env::{Env, race, watch};
+use serde::Serialize;
 
 use super::lock;
 use super::placement::Slots;
@@ -40,21 +41,33 @@ pub(crate) async fn write<E: Env>(
     if changes.is_empty() {
         return Ok(());
     }
-    let topic = shared.options.topic("status");
-    let record = |(key, status): &(StatusKey, Option<Status>)| ProducerRecord {
-        topic: topic.clone(),
-        partition: Some(0),
-        key: Some(encode(key)),
-        value: status.as_ref().map(encode),
-        ..ProducerRecord::default()
-    };
-    let records: Vec<_> = changes.iter().map(record).collect();
-    (shared.status_producer.send_all(records).await).map_err(|it| it.error.to_string())?;
+    send(shared, &changes).await.map_err(|it| it.to_string())?;
     shared
         .statuses
         .catch_up()
         .await
         .map_err(|it| it.to_string())
+}
+
+/// Stores records in the status topic. `None` deletes a key.
+pub(super) async fn send<E: Env, K: Serialize + Sync, V: Serialize + Sync>(
+    shared: &Shared<E>,
+    changes: &[(K, Option<V>)],
+) -> client::Result<()> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let topic = shared.options.topic("status");
+    let record = |(key, value): &(K, Option<V>)| ProducerRecord {
+        topic: topic.clone(),
+        partition: Some(0),
+        key: Some(encode(key)),
+        value: value.as_ref().map(encode),
+        ..ProducerRecord::default()
+    };
+    let records: Vec<_> = changes.iter().map(record).collect();
+    let sent = shared.status_producer.send_all(records).await;
+    sent.map(drop).map_err(|it| it.error)
 }
 
 fn news<E: Env>(shared: &Shared<E>) -> Vec<(StatusKey, Option<Status>)> {
@@ -73,6 +86,7 @@ fn news<E: Env>(shared: &Shared<E>) -> Vec<(StatusKey, Option<Status>)> {
                 }
             }
             progress.inherit(stored.tasks.get(&id));
+            progress.follow(&stored.notes);
             let status = progress.status(shared.env.clock());
             if stored.tasks.get(&id) != Some(&status) {
                 changes.push((StatusKey::Task(id), Some(status)));

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::{
-    Admin, Assignor, CommittedOffset, ErrorCode, GroupConsumer, Isolation, OffsetSpec, Polled,
-    Producer, ProducerRecord, Reset, Start,
+    Admin, Assignor, CommittedOffset, ErrorCode, GroupConsumer, Isolation, Polled, Producer,
+    ProducerRecord, Reset, Start,
 };
 use env::{Clock, Either, Env, Spawner, race};
 use futures_util::future::BoxFuture;
@@ -18,16 +18,18 @@ use types::mutant;
 
 use super::continuity::Continuity;
 use super::dead_letters::{self, DeadLetters, Original};
-use super::of_client;
+use super::events::Events;
 use super::progress::Counts;
 use super::supervisor::Assigned;
+use super::{notes, of_client};
 use crate::kind::{AnySink, SinkKind};
 use crate::pipeline::{Failure, Pipeline};
 use crate::plan::Plan;
 use crate::store::State;
 use crate::{
-    Assignment, Commits, ConsumerRecord, Context, Delivery, Error, Flush, Offset, Options,
-    Position, Result, Settings, SinkContext, SinkRecord, SinkRequest, Str, TopicPartition, Trouble,
+    Assignment, Begin, Commits, ConsumerRecord, Context, Delivery, Error, Event, EventKind, Flush,
+    Gap, GapCause, Offset, Options, Place, Position, Result, Settings, SinkContext, SinkRecord,
+    SinkRequest, Str, TopicPartition, Trouble,
 };
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,10 +105,8 @@ fn member<E: Env>(task: &Assigned<E>, settings: &Settings) -> Result<GroupConsum
     client.client_id = format!("connector-consumer-{}", task.id);
     client.metadata_max_age = DISCOVERY_INTERVAL;
     consumer.isolation = Isolation::ReadCommitted;
-    consumer.reset = match settings.string("consumer.override.auto.offset.reset") {
-        "latest" => Reset::Latest,
-        _ => Reset::Earliest,
-    };
+    // An instance names its offsets. A reset only shows it a gap.
+    consumer.reset = Reset::Earliest;
     consumer.poll_records_max = settings.int("consumer.override.max.poll.records") as usize;
     consumer.fetch_bytes_max = 8 << 20;
     group.group_id = group_id(&task.id.connector);
@@ -141,6 +141,8 @@ struct Instance<E> {
     requests: Requests,
     /// What has been delivered since the last commit.
     ends: BTreeMap<TopicPartition, Offset>,
+    events: Events,
+    takes_truncations: bool,
 }
 
 impl<E: Env> Runner<'_, E> {
@@ -230,6 +232,8 @@ impl<E: Env> Runner<'_, E> {
             Polled::Records(records) => match instance {
                 Some(_) if records.is_empty() => {}
                 Some(open) => {
+                    let gaps = self.follow(&records);
+                    self.pass(open, gaps).await?;
                     if let Some(error) = self.deliver(open, records).await? {
                         // The records before a bad one are committed, so they are not repeated.
                         self.close(instance.take()).await?;
@@ -253,7 +257,12 @@ impl<E: Env> Runner<'_, E> {
             self.context.report_problem(trouble);
         }
         match instance {
-            Some(instance) => self.flush(instance, Flush::Periodic).await,
+            Some(instance) => {
+                self.flush(instance, Flush::Periodic).await?;
+                let gaps = self.follow_positions().await?;
+                self.pass(instance, gaps).await?;
+                self.continuity.note_passed(self.task).await
+            }
             None if self.partitions.is_empty() && has_joined => {
                 self.task
                     .progress
@@ -285,32 +294,105 @@ impl<E: Env> Runner<'_, E> {
             );
             committed.insert(at.clone(), position);
         }
-        if self.member.consumer().options().reset == Reset::Latest {
-            self.pin_ends(&mut committed).await?;
-        }
         let mut assignment = Assignment::new(committed);
-        Continuity::describe(&mut self.admin, &mut assignment).await?;
+        self.continuity = Continuity::load(self.task, &mut self.admin, &mut assignment).await?;
+        if self
+            .context
+            .settings()
+            .string("consumer.override.auto.offset.reset")
+            == "latest"
+        {
+            self.pin_ends(&mut assignment.committed).await?;
+        }
         let (context, mut requests) = SinkContext::new(self.context.clone());
         let opening = (self.kind.open)(context, &mut assignment);
         let sink = self.serve(&mut requests, opening).await?;
-        self.continuity = Continuity::new(&assignment);
-        let consumer = self.member.consumer();
-        let reset = Start::Place(OffsetSpec::Earliest);
-        for at in &partitions {
-            let start = assignment
-                .start(at)
-                .map_or(reset, |offset| Start::Offset(offset, None));
-            consumer.seek(at, start).map_err(Error::retriable)?;
+        let mut instance = Instance {
+            sink,
+            requests,
+            ends: BTreeMap::new(),
+            events: Events::default(),
+            takes_truncations: assignment.takes_truncations,
+        };
+        let starting = self
+            .continuity
+            .start(self.task, &mut self.admin, &assignment);
+        for gap in starting.await? {
+            self.serve(&mut instance.requests, instance.sink.on_gap(&gap))
+                .await?;
+        }
+        self.continuity.note_start(self.task, &assignment).await?;
+        for (at, offset) in self.continuity.positions() {
+            let sought = self.member.consumer().seek(at, Start::Offset(offset, None));
+            sought.map_err(Error::retriable)?;
         }
         self.task
             .progress
             .opened(self.task.shared.env.clock().mono());
-        let ends = BTreeMap::new();
-        Ok(Some(Instance {
-            sink,
-            requests,
-            ends,
-        }))
+        Ok(Some(instance))
+    }
+
+    /// The gaps before these records.
+    fn follow(&mut self, records: &[ConsumerRecord]) -> Vec<Gap> {
+        let (consumer, mut gaps) = (self.member.consumer(), Vec::new());
+        for run in records.chunk_by(|one, next| one.at == next.at) {
+            let at = &run[0].at;
+            let log_start = consumer.log_state(at).map_or(Offset(0), |it| it.log_start);
+            gaps.extend(self.continuity.arrive(at, run[0].offset, log_start));
+        }
+        gaps
+    }
+
+    /// The gaps before the positions that have moved without a record.
+    async fn follow_positions(&mut self) -> Result<Vec<Gap>> {
+        let consumer = self.member.consumer();
+        let position = |at: &TopicPartition| Some((at.clone(), consumer.position(at)?.0));
+        let positions = Vec::from_iter(self.partitions.iter().filter_map(position));
+        let jumped = (positions.iter()).filter(|(at, it)| self.continuity.has_jumped(at, *it));
+        let jumped = jumped.map(|(at, _)| at.clone()).collect();
+        let starts = notes::offsets(&mut self.admin, jumped, Place::Start).await?;
+        let arrive = |(at, position): &(TopicPartition, Offset)| {
+            let log_start = starts.get(at).map_or(Offset(0), |it| *it.min(position));
+            self.continuity.arrive(at, *position, log_start)
+        };
+        Ok(positions.iter().filter_map(arrive).collect())
+    }
+
+    /// Lets a running sink decide about gaps. What it has got before them is committed first.
+    async fn pass(&mut self, instance: &mut Instance<E>, gaps: Vec<Gap>) -> Result<()> {
+        if gaps.is_empty() {
+            return Ok(());
+        }
+        self.flush(instance, Flush::Closing).await?;
+        for gap in gaps {
+            // A topic that is created again also starts at a lower offset. The next instance finds that out.
+            let names = [gap.at.topic.clone()];
+            self.admin
+                .describe_topics(&names)
+                .await
+                .map_err(of_client)?;
+            if self
+                .continuity
+                .is_replaced(&names[0], self.admin.cluster().metadata())
+            {
+                return Err(Error::retriable(format!(
+                    "the topic {} was created again",
+                    names[0]
+                )));
+            }
+            self.continuity.keep(self.task, &gap).await?;
+            self.serve(&mut instance.requests, instance.sink.on_gap(&gap))
+                .await?;
+            let (offset, metadata) = (gap.next, Str::new());
+            self.commit([(gap.at.clone(), Position { offset, metadata })].into())
+                .await?;
+            if gap.cause == GapCause::Rewound {
+                let remedy = "The target can have records twice, or records that the topic lacks. Compare them.";
+                let trouble = Trouble::loss(&gap.at.topic, &gap, remedy);
+                self.context.raise(format!("end of {}", gap.at), trouble);
+            }
+        }
+        Ok(())
     }
 
     /// Commits the end of each partition that has no offset. Otherwise each new instance would start at a
@@ -320,18 +402,18 @@ impl<E: Env> Runner<'_, E> {
         committed: &mut BTreeMap<TopicPartition, Option<Position>>,
     ) -> Result<()> {
         let new = committed.iter().filter(|(_, it)| it.is_none());
-        let places = new.map(|(at, _)| (at.clone(), OffsetSpec::Latest));
-        let mut ends = BTreeMap::new();
-        for (at, found) in self
-            .admin
-            .list_offsets(places.collect(), Isolation::ReadCommitted)
-            .await
-        {
-            let offset = found.map_err(of_client)?.offset;
-            let offset = offset.ok_or_else(|| Error::retriable(format!("{at} has no end yet")))?;
-            let metadata = Str::new();
-            ends.insert(at, Position { offset, metadata });
-        }
+        let new = new.map(|(at, _)| at.clone()).collect();
+        let ends = notes::offsets(&mut self.admin, new, Place::End).await?;
+        let position = |(at, offset)| {
+            (
+                at,
+                Position {
+                    offset,
+                    metadata: Str::new(),
+                },
+            )
+        };
+        let ends = BTreeMap::from_iter(ends.into_iter().map(position));
         self.commit(ends.clone()).await?;
         committed.extend(ends.into_iter().map(|(at, end)| (at, Some(end))));
         Ok(())
@@ -343,9 +425,6 @@ impl<E: Env> Runner<'_, E> {
         instance: &mut Instance<E>,
         records: Vec<ConsumerRecord>,
     ) -> Result<Option<Error>> {
-        self.continuity
-            .follow(&records, &mut self.admin, &self.context)
-            .await;
         let mut delivery = Delivery::default();
         delivery.records.reserve(records.len());
         let (mut letters, mut counts, mut stopper) = (Vec::new(), Counts::default(), None);
@@ -353,14 +432,29 @@ impl<E: Env> Runner<'_, E> {
         for original in records {
             if end.as_ref().is_none_or(|(at, _)| *at != original.at) {
                 delivery.ends.extend(end.take());
+                if self.continuity.has_delivered(&original.at, original.offset) {
+                    instance
+                        .events
+                        .look_back(&mut self.pipeline, &original)
+                        .await;
+                    continue;
+                }
             }
             let (at, next) = (
                 end.is_none().then(|| original.at.clone()),
                 original.offset.plus(1),
             );
-            let decoded = self.pipeline.decode(&original).await;
-            match decoded.and_then(|record| self.pipeline.transform(record)) {
-                Ok(Some(record)) => delivery.records.push(SinkRecord { record, original }),
+            match instance.events.read(&mut self.pipeline, &original).await {
+                Ok(Some((_, event)))
+                    if event.kind == EventKind::BareTruncation && !instance.takes_truncations =>
+                {
+                    self.warn_of_truncation(&original, &event);
+                }
+                Ok(Some((record, event))) => delivery.records.push(SinkRecord {
+                    record,
+                    original,
+                    event,
+                }),
                 Ok(None) => {}
                 Err(failure) => match self.dead_letter(original, failure) {
                     Ok(letter) => {
@@ -381,6 +475,15 @@ impl<E: Env> Runner<'_, E> {
         if delivery.ends.is_empty() {
             return Ok(stopper);
         }
+        for (at, end) in &delivery.ends {
+            let position = self
+                .member
+                .consumer()
+                .position(at)
+                .filter(|_| stopper.is_none());
+            self.continuity
+                .advance(at, *end, position.map_or(*end, |it| it.0));
+        }
         // A sink can store its offsets in `put`, so the dead letters before them must be durable first.
         self.write(letters).await?;
         counts.records = delivery.records.len() as u64;
@@ -392,6 +495,23 @@ impl<E: Env> Runner<'_, E> {
             .advance(counts, ends.keys().map(|at| at.topic.clone()));
         instance.ends.extend(ends);
         Ok(stopper)
+    }
+
+    /// The snapshot of a table that was always empty is a truncation too, at the start of its topic.
+    fn warn_of_truncation(&self, original: &ConsumerRecord, event: &Event) {
+        if event.begin.is_some() && (original.offset.0 == 0 || event.begin == Some(Begin::Again)) {
+            return;
+        }
+        let topic = &original.at.topic;
+        let cause = format!(
+            "The source's table was truncated at offset {}. The transforms leave no record of that, so the target has kept its rows.",
+            original.offset.0
+        );
+        let remedy = "Remove the rows from before that offset. A sink without such a transform gets the event.";
+        (self.context).raise(
+            format!("truncation of {topic}"),
+            Trouble::loss(topic, cause, remedy),
+        );
     }
 
     async fn flush(&mut self, instance: &mut Instance<E>, reason: Flush) -> Result<()> {
@@ -477,11 +597,12 @@ impl<E: Env> Runner<'_, E> {
                 },
             )
         };
-        let offsets = positions.into_iter().map(committed).collect();
+        let offsets = positions.clone().into_iter().map(committed).collect();
         self.member.commit(&offsets).await.map_err(|error| {
             self.is_outdated |= error.is_rebalance();
             of_client(error).context("cannot commit offsets")
-        })
+        })?;
+        self.continuity.note_commit(self.task, &positions).await
     }
 
     async fn reject(&mut self, original: ConsumerRecord, error: Error) -> Result<()> {
@@ -506,7 +627,7 @@ impl<E: Env> Runner<'_, E> {
     }
 
     fn dead_letter(
-        &self,
+        &mut self,
         original: ConsumerRecord,
         failure: Failure,
     ) -> Result<Option<ProducerRecord>> {
@@ -516,6 +637,7 @@ impl<E: Env> Runner<'_, E> {
     }
 
     async fn write(&mut self, letters: Vec<ProducerRecord>) -> Result<()> {
+        self.dead_letters.note_skipped(&self.task.shared).await?;
         let Some(topic) = self
             .dead_letters
             .topic

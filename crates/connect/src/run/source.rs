@@ -321,6 +321,7 @@ impl<'a, E: Env> BatchConverter<'a, E> {
                 Err(failure) => self.reject(&original, failure, &mut converted).await?,
             }
         }
+        self.dead_letters.note_skipped(self.shared).await?;
         for name in &converted.topics {
             if !self.existing.contains(name)
                 && let Some(topic) = self.creation.of(name)

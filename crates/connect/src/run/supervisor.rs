@@ -99,7 +99,7 @@ fn reconcile<E: Env>(
             continue;
         }
         let version = stored.task_version(id.task);
-        let progress = Arc::new(Progress::new(shared, &id, version));
+        let progress = Arc::new(Progress::new(shared, &id, &stored));
         local.insert(id.clone(), progress.clone());
         let (stop, is_stopping) = watch::channel(false);
         let (alive, is_alive) = watch::channel(());
@@ -189,6 +189,7 @@ impl<E: Env> Assigned<E> {
                 plan.context.settings().int("errors.retry.delay.max.ms") as u64,
             );
             (plan.context.task, plan.context.task_count) = (self.id.task, self.stored.task_count);
+            super::notes::connect(&self.shared, &mut plan.context);
             self.progress
                 .attach(plan.context.report.clone(), plan.redactor.clone());
             let conflicts = claims::conflicts(

@@ -1,6 +1,7 @@
 //! The three compacted topics of a group of workers, and their content in memory.
 
 mod configs;
+mod notes;
 mod offsets;
 mod seal;
 mod statuses;
@@ -8,6 +9,7 @@ mod statuses;
 use std::fmt;
 
 pub(crate) use configs::{Configs, Stored, Target, TaskSet};
+pub(crate) use notes::{Bookmark, Notes, Skipped, Subject};
 pub(crate) use offsets::SourceOffsets;
 pub(crate) use seal::Opened;
 use serde::de::DeserializeOwned;

@@ -1,18 +1,19 @@
-//! The status of each task, and the topics that each connector has used. Nothing depends on them but
-//! responses, so they are written without transactions.
+//! The status of each task, and the topics that each connector has used. Their topic also has the [`Notes`].
+//! Each record stands by itself, so they are written without transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::table;
 use serde::{Deserialize, Serialize};
 
-use super::{TaskId, decode};
+use super::{Notes, TaskId, decode};
 use crate::{ConsumerRecord, Trouble};
 
 #[derive(Default)]
 pub(crate) struct Statuses {
     pub tasks: BTreeMap<TaskId, Status>,
     pub topics: BTreeMap<String, BTreeSet<String>>,
+    pub notes: Notes,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,6 +61,9 @@ pub(crate) enum State {
 
 impl table::State for Statuses {
     fn apply(&mut self, record: &ConsumerRecord) {
+        if self.notes.apply(record) {
+            return;
+        }
         match decode::<StatusKey, Status>(record) {
             Some((StatusKey::Task(id), Some(status))) => drop(self.tasks.insert(id, status)),
             Some((StatusKey::Task(id), None)) => drop(self.tasks.remove(&id)),
