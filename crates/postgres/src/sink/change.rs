@@ -1,20 +1,31 @@
 //! Decides what a record does to a table, and encodes its values.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connect::data::exact_texts;
-use connect::{Data, Error, Result, Schema, SinkRecord, Struct, Type, Value};
+use connect::{Data, Error, EventKind, Result, Schema, SinkRecord, Struct, Type, Value};
 
 use super::encode::inferred_schema;
 use super::layout::{Layout, Place};
 use super::naming::SOURCE_FIELDS;
 use super::settings::{InsertMode, KEY_FIELDS, KEY_MODE, KeyMode, Options};
 
+/// The field with which `ExtractNewRecordState` marks a deleted row that stays in the copy.
+pub(super) const DELETED: &str = "__deleted";
+/// Like [`exact_texts`], for the old row of a change without a key.
+const OLD_TEXTS_HEADER: &str = "__ottla.old.texts";
+/// The event of an empty table has the names of the key's fields in this header.
+const KEY_HEADER: &str = "__ottla.key";
+
 /// What a record asks for.
 pub(super) struct Intent<'a> {
     pub operation: Operation,
+    /// The topic after the transforms.
     pub topic: &'a str,
-    /// The [`SOURCE_FIELDS`] of an envelope, if the sink needs them.
+    pub original_topic: &'a str,
+    pub is_envelope: bool,
+    /// The [`SOURCE_FIELDS`] of a change event. They are empty for other records.
     pub source: [&'a str; 4],
     /// The fields from which the row's key comes, unless they are in `row`.
     pub key: Option<Struct>,
@@ -43,10 +54,9 @@ pub(super) struct Change {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Action {
-    Truncate,
     Delete,
     Insert,
-    /// The listed columns keep their stored values, because the record has placeholders there.
+    /// The listed columns keep their stored values, because the record has placeholders there. Then it adds no row.
     Upsert {
         unchanged: Vec<usize>,
     },
@@ -89,15 +99,18 @@ impl<'a> Intent<'a> {
             KeyMode::Kafka => Some(kafka_key(delivered, options)),
             KeyMode::RecordValue | KeyMode::None => None,
         };
-        let needs_source = options.naming.format.needs_source();
+        let (event, needs_source) = (&delivered.event, options.naming.format.needs_source());
         // Such a tombstone names no row. The delete event before it does.
-        if value.is_null() && (key.is_none() || needs_source) {
+        if value.is_null()
+            && event.kind != EventKind::Delete
+            && (key.is_none() || needs_source && event.source.is_null())
+        {
             return Ok(None);
         }
         let has_key = key.is_some() || options.key_mode == KeyMode::RecordValue && row.is_some();
         let needs_key = match (operation, options.mode) {
             (Operation::Truncate, _) | (Operation::Write, InsertMode::Insert) => false,
-            (Operation::Write, InsertMode::Upsert) => code == Some("u"),
+            (Operation::Write, InsertMode::Upsert) => event.kind == EventKind::Update,
             (Operation::Delete, _) | (Operation::Write, InsertMode::Update) => true,
         };
         let may_compare =
@@ -117,22 +130,76 @@ impl<'a> Intent<'a> {
                 "the update or delete has no key. Give the source table a primary key",
             ));
         }
-        let source = match needs_source || options.truncates == Some(true) {
-            true => value.field("source"),
-            false => None,
+        let source = match &event.source {
+            Value::Null if needs_source => value.field("source"),
+            source => Some(source),
         };
+        let source = SOURCE_FIELDS.map(|name| {
+            source
+                .and_then(|it| it.field(name)?.as_str())
+                .unwrap_or_default()
+        });
         Ok(Some(Intent {
             operation,
-            topic: &record.topic,
-            source: SOURCE_FIELDS.map(|name| {
-                source
-                    .and_then(|it| it.field(name)?.as_str())
-                    .unwrap_or_default()
-            }),
+            original_topic: &delivered.original.at.topic,
+            is_envelope: code.is_some() && event.kind != EventKind::BareTruncation,
             key,
             row,
             old,
+            ..Intent::of_table(&record.topic, source)
         }))
+    }
+
+    /// It has only what names a table.
+    pub fn of_table(topic: &'a str, source: [&'a str; 4]) -> Intent<'a> {
+        Intent {
+            operation: Operation::Truncate,
+            topic,
+            original_topic: topic,
+            is_envelope: false,
+            source,
+            key: None,
+            row: None,
+            old: None,
+        }
+    }
+
+    /// A row of nulls with the columns of a table that its truncation describes. `None` if that has no schema.
+    pub fn of_empty_table(delivered: &'a SinkRecord, options: &Options) -> Option<Intent<'a>> {
+        let envelope = delivered.record.value.schema.as_ref()?;
+        let row = &envelope.fields()[envelope.index_of("after")?].schema;
+        let nulls =
+            |schema: &Schema| Struct::new(schema.clone(), vec![Value::Null; schema.fields().len()]);
+        let names: Vec<String> = json_header(delivered, KEY_HEADER);
+        let key = names
+            .iter()
+            .map(|it| Some((it, row.fields()[row.index_of(it)?].schema.clone())));
+        let key = match options.key_mode {
+            _ if row.fields().is_empty() => return None,
+            KeyMode::RecordKey if names.is_empty() => None,
+            KeyMode::RecordKey => Some(nulls(
+                &Schema::structure(key.collect::<Option<Vec<_>>>()?).build(),
+            )),
+            KeyMode::Kafka => Some(kafka_key(delivered, options)),
+            KeyMode::RecordValue | KeyMode::None => None,
+            KeyMode::RecordHeader => return None,
+        };
+        Some(Intent {
+            operation: Operation::Write,
+            key,
+            row: Some(nulls(row)),
+            ..Intent::of(delivered, options).ok()??
+        })
+    }
+
+    /// Whether the row stands for a delete. Only its key and its added fields are real.
+    fn is_marked(&self) -> bool {
+        let mark = self
+            .row
+            .as_ref()
+            .filter(|_| !self.is_envelope)
+            .and_then(|it| it.get(DELETED));
+        matches!(mark, Some(Value::Boolean(true))) || mark.and_then(Value::as_str) == Some("true")
     }
 }
 
@@ -144,8 +211,10 @@ impl Change {
         options: &Options,
     ) -> Result<Change> {
         let unchanged = Vec::new();
+        let is_marked =
+            options.mode != InsertMode::Insert && layout.key_columns > 0 && intent.is_marked();
         let mut action = match (intent.operation, options.mode) {
-            (Operation::Truncate, _) => Action::Truncate,
+            _ if is_marked => Action::Update { unchanged },
             (Operation::Delete, _) if intent.old.is_some() => Action::DeleteEqual,
             (Operation::Write, _) if intent.old.is_some() => Action::ReplaceEqual,
             (Operation::Delete, _) => Action::Delete,
@@ -154,13 +223,24 @@ impl Change {
             _ => Action::Insert,
         };
         let exact = exact_texts::of(&record.record);
+        let old_exact: BTreeMap<String, String> = match intent.old {
+            Some(_) => json_header(record, OLD_TEXTS_HEADER),
+            None => BTreeMap::new(),
+        };
         let (mut cells, mut key_bytes, mut text) = (Vec::with_capacity(256), 0, String::new());
         let rows = [
-            (action == Action::ReplaceEqual).then_some((&intent.old, false)),
-            Some((&intent.row, true)),
+            (action == Action::ReplaceEqual).then_some((&intent.old, &old_exact)),
+            Some((
+                &intent.row,
+                if action == Action::DeleteEqual {
+                    &old_exact
+                } else {
+                    &exact
+                },
+            )),
         ];
         let columns = |row| layout.columns.iter().enumerate().map(move |it| (row, it));
-        for ((row, has_texts), (position, column)) in rows.into_iter().flatten().flat_map(columns) {
+        for ((row, exact), (position, column)) in rows.into_iter().flatten().flat_map(columns) {
             let (fields, index) = match column.place {
                 Place::Key(index) => (&intent.key, index),
                 Place::Row(index) => (row, index),
@@ -169,20 +249,27 @@ impl Change {
                 .as_ref()
                 .expect("the layout fits the record")
                 .values()[index];
-            let is_placeholder =
-                position >= layout.key_columns && column.placeholder.as_ref() == Some(value);
+            let is_unchanged = position >= layout.key_columns
+                && match is_marked {
+                    true => !column.field.starts_with("__"),
+                    false => !record.event.is_whole && column.placeholder.as_ref() == Some(value),
+                };
             let known = match &mut action {
-                _ if !is_placeholder => exact
-                    .get(column.field.as_str())
-                    .filter(|_| has_texts)
-                    .map(String::as_str),
+                _ if !is_unchanged => exact.get(column.field.as_str()).map(String::as_str),
                 Action::Upsert { unchanged } | Action::Update { unchanged } => {
                     unchanged.push(position);
                     None
                 }
-                _ => shown_placeholder(&column.cast),
+                Action::Delete => None,
+                _ => {
+                    return Err(Error::bad_record(format_args!(
+                        "the update lacks the unchanged large value for the column {} of {}, and only an upsert can keep that. \
+                         Give the source's table REPLICA IDENTITY FULL",
+                        column.quoted, layout.table
+                    )));
+                }
             };
-            if known.is_none() && (is_placeholder || value.is_null()) {
+            if known.is_none() && (is_unchanged || value.is_null()) {
                 cells.extend((-1_i32).to_be_bytes());
             } else {
                 text.clear();
@@ -220,16 +307,22 @@ impl Change {
             key_bytes,
         })
     }
+
+    /// Each cell with its length.
+    pub fn split_cells(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.cells[..];
+        std::iter::from_fn(move || {
+            let length = i32::from_be_bytes(*rest.first_chunk()?);
+            rest.split_off(..4 + length.max(0) as usize)
+        })
+    }
 }
 
-/// A new row shows the placeholder where its type allows that, so that the gap does not look like a null.
-pub(super) fn shown_placeholder(cast: &str) -> Option<&'static str> {
-    match cast {
-        "text" | "bytea" => Some("__debezium_unavailable_value"),
-        "json" | "jsonb" => Some("\"__debezium_unavailable_value\""),
-        "text[]" => Some("{__debezium_unavailable_value}"),
-        _ => None,
-    }
+fn json_header<T: serde::de::DeserializeOwned + Default>(delivered: &SinkRecord, name: &str) -> T {
+    let header = delivered.record.headers.iter().rfind(|it| it.key == name);
+    let text = header.and_then(|it| it.data.value.to_text());
+    text.and_then(|it| serde_json::from_str(&it).ok())
+        .unwrap_or_default()
 }
 
 /// The `op` of Debezium's envelope, with or without a schema.
@@ -271,8 +364,7 @@ fn header_key(delivered: &SinkRecord, options: &Options) -> Result<Struct> {
         .headers
         .iter()
         .filter(|it| is_wanted(&it.key));
-    let headers =
-        std::collections::BTreeMap::from_iter(headers.map(|it| (&it.key, &it.data.value)));
+    let headers = BTreeMap::from_iter(headers.map(|it| (&it.key, &it.data.value)));
     let entries = headers
         .into_iter()
         .map(|(name, value)| (name.clone().into(), value.clone()));

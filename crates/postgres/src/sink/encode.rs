@@ -35,6 +35,10 @@ pub(super) enum Format {
     },
     VariableDecimal,
     Point,
+    /// A boolean as `bit(1)`.
+    Bit,
+    /// A map, or the text of a JSON object.
+    Hstore,
     Array(Box<Format>),
 }
 
@@ -110,6 +114,22 @@ pub(super) fn choose(schema: &Schema) -> (Format, String) {
         (.., Type::Map(..) | Type::Struct(_)) => (Format::Json, "jsonb"),
     };
     (format, sql.to_owned())
+}
+
+/// The format for a column that exists. Debezium gives `hstore` and `bit(1)` the schemas of other types.
+pub(super) fn for_column(schema: &Schema, cast: &str) -> Format {
+    let is_object = matches!(schema.kind, Type::Map(..) | Type::Struct(_))
+        || schema.name.as_deref() == Some("io.debezium.data.Json");
+    let inner = cast.strip_suffix("[]");
+    match (&schema.kind, cast.rsplit('.').next().unwrap_or(cast)) {
+        (Type::Boolean, "\"bit\"" | "bit varying") => Format::Bit,
+        (_, "hstore") if is_object => Format::Hstore,
+        (Type::Array(element), _) => match inner.map(|it| for_column(element, it)) {
+            Some(format @ (Format::Bit | Format::Hstore)) => Format::Array(Box::new(format)),
+            _ => choose(schema).0,
+        },
+        _ => choose(schema).0,
+    }
 }
 
 fn is_json(schema: &Schema) -> bool {
@@ -189,7 +209,9 @@ impl Format {
                     format.write_element(it, out)
                 })?
             }
-            (Format::Bits { .. } | Format::Array(_), _) => return None,
+            (Format::Bit, Value::Boolean(is_set)) => out.push(if *is_set { '1' } else { '0' }),
+            (Format::Hstore, _) => write_hstore(value, out)?,
+            (Format::Bits { .. } | Format::Bit | Format::Array(_), _) => return None,
         }
         Some(())
     }
@@ -227,6 +249,18 @@ fn write_plain(value: &Value, out: &mut String) -> Option<()> {
         Value::Decimal(number) => write_decimal(number, out)?,
         _ => write!(out, "{}", integer(value)?).ok()?,
     }
+    Some(())
+}
+
+fn write_hstore(value: &Value, out: &mut String) -> Option<()> {
+    let pairs: serde_json::Map<String, Json> = serde_json::from_str(&value.to_text()?).ok()?;
+    let quoted = |text: &str| format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\""));
+    let pair = |(key, value): (&String, &Json)| match value {
+        Json::Null => format!("{}=>NULL", quoted(key)),
+        Json::String(text) => format!("{}=>{}", quoted(key), quoted(text)),
+        other => format!("{}=>{}", quoted(key), quoted(&other.to_string())),
+    };
+    out.push_str(&Vec::from_iter(pairs.iter().map(pair)).join(", "));
     Some(())
 }
 

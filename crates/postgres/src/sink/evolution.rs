@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use connect::data::Field;
 use connect::{Error, Result, Trouble};
 
+use super::change::DELETED;
 use super::naming::TableName;
 use super::settings::{EVOLUTION, KEY_FIELDS, Options};
 use super::table::{OWN_COMMENT, Table};
@@ -131,6 +132,56 @@ impl Evolution {
         sql += &format!("ADD PRIMARY KEY ({})", identifiers(key));
         let from = table.key.clone();
         Ok(Some(Step::Rekey { sql, from }))
+    }
+
+    /// Gives each column the type of its field, at the first row of a snapshot. That snapshot brings all values again, so
+    /// one that does not fit can become a null meanwhile. Returns whether a column had another type.
+    pub async fn conform(
+        &mut self,
+        session: &mut Connection,
+        demand: &Demand<'_>,
+        table: &Table,
+        columns: &[Option<&str>],
+    ) -> Result<bool, Failure> {
+        let (name, mut has_changed) = (&demand.name.quoted, false);
+        self.left.retain(|(it, ..)| it != name);
+        self.old_keys.retain(|(it, _)| it != name);
+        for (field, column) in demand.fields.iter().zip(columns) {
+            let Some((column, stored)) = column.and_then(|it| table.columns.get_key_value(it))
+            else {
+                continue;
+            };
+            let wanted = encode::choose(&field.schema).1;
+            if stored.cast == wanted
+                || stored.is_domain
+                || stored.is_generated
+                || encode::is_inferred(&field.schema)
+            {
+                continue;
+            }
+            let quoted = identifier(column);
+            let values = [
+                format!("{quoted}::text::{wanted}"),
+                format!("{quoted}::{wanted}"),
+                "NULL".to_owned(),
+            ];
+            // No snapshot restores a key, or the values of deleted rows that the table keeps.
+            let may_lose = !table.key.contains(column) && !table.columns.contains_key(DELETED);
+            for value in &values[..if may_lose { 3 } else { 1 }] {
+                let sql = format!(
+                    "ALTER TABLE {name} ALTER {quoted} DROP DEFAULT, ALTER {quoted} TYPE {wanted} USING {value}"
+                );
+                match define(session, name, &sql).await {
+                    Ok(()) => break,
+                    Err(failure) if failure.is_retriable() || failure.code().is_empty() => {
+                        return Err(failure);
+                    }
+                    Err(_) => {}
+                }
+            }
+            has_changed = true;
+        }
+        Ok(has_changed)
     }
 
     /// A column that must keep its type gives a warning, because most values can still fit.

@@ -1,12 +1,15 @@
 //! What the files of Debezium's and Confluent's JDBC sinks need: their URL, their other settings, and their defaults.
 
-use connect::{Definition, Description, Reach, Setting};
+use connect::{Definition, Description, Reach, Setting, Settings};
 
 use super::settings::{
-    self, DELETES, DOTS, EVOLUTION, INSERT_MODE, KEY_MODE, KEYS_INSERTS, QUOTES, TRUNCATES,
+    self, DELETES, DOTS, EVOLUTION, INSERT_MODE, KEY_MODE, KEYS_INSERTS, QUOTES, TRIGGERS,
+    TRUNCATES,
 };
 use crate::database::{HOST, NAME, PASSWORD, PORT, TLS_MODE, USER};
+use crate::wire::{Connection, Failure, literal};
 
+pub(super) const ZONE: &str = "use.time.zone";
 pub(super) const SEARCH_PATH: &str = "connection.currentSchema";
 /// The parameters of a URL that work, and their settings.
 const PARAMETERS: [(&str, &str, &str); 7] = [
@@ -49,6 +52,7 @@ pub(super) fn dialects() -> [Description; 2] {
         (KEYS_INSERTS, "true"),
         (DELETES, "false"),
         (TRUNCATES, "false"),
+        (TRIGGERS, "fire"),
         (EVOLUTION, "none"),
     ];
     let dialect = |class, own| {
@@ -75,14 +79,6 @@ pub(super) fn dialects() -> [Description; 2] {
 
 pub(super) fn add_to(own: Definition) -> Definition {
     let only = |name, value: &'static [&'static str], doc| Setting::string(name, doc).one_of(value);
-    let zone = |name| {
-        Setting::string(name, "The time zone in which timestamps are written.").check(|zone| {
-            match ["UTC", "Etc/UTC", "GMT", "Z", ""].contains(&zone) {
-                true => Ok(()),
-                false => Err("The sink writes times in UTC. Give the column the type timestamptz to read it in another zone.".to_owned()),
-            }
-        })
-    };
     let mut all = own
         .with([
             Setting::string("connection.url", "jdbc:postgresql://HOST:PORT/DATABASE, in place of the settings for each part.")
@@ -91,7 +87,8 @@ pub(super) fn add_to(own: Definition) -> Definition {
             Setting::string(SEARCH_PATH, "The search path. Its first schema gets the tables."),
             only("quote.sql.identifiers", &["always", "never"], "Confluent's form of quote.identifiers.")
                 .expands(|it| Ok(vec![(QUOTES, (it == "always").to_string())])),
-            zone("use.time.zone").alias("database.time_zone").alias("db.timezone"),
+            Setting::string(ZONE, "The zone in which a column without a zone shows an instant, such as Europe/Paris or +05:30. The default is UTC.")
+                .alias("database.time_zone").alias("db.timezone"),
             only("dialect.name", &["PostgreSqlDatabaseDialect", ""], "The kind of database."),
             only("timestamp.precision.mode", &["microseconds", "nanoseconds"], "It applies only to timestamp.fields.list."),
             only("date.calendar.system", &["LEGACY", "PROLEPTIC_GREGORIAN"], "The calendar of dates before 1582.")
@@ -157,6 +154,50 @@ pub(super) fn add_to(own: Definition) -> Definition {
         .lacks(&["connection."], "The sink has no JDBC driver. Use the settings that start with database.")
 }
 
+/// An expression for the zone of the setting. `None` for UTC. Java counts an offset to the east, and a zone's name in
+/// PostgreSQL to the west, so an offset becomes an interval.
+pub(super) fn zone(settings: &Settings) -> Option<String> {
+    let name = settings.optional(ZONE)?;
+    let offset = name.trim_start_matches("GMT").trim_start_matches("UTC");
+    if matches!(offset, "" | "Z" | "Etc/UTC") {
+        return None;
+    }
+    let Some(digits) = offset.strip_prefix(['+', '-']) else {
+        return Some(literal(name));
+    };
+    let split = || {
+        digits.split_at_checked(if digits.len() > 2 {
+            digits.len() - 2
+        } else {
+            digits.len()
+        })
+    };
+    let (hours, minutes) = digits
+        .split_once(':')
+        .or_else(split)
+        .unwrap_or((digits, ""));
+    Some(format!(
+        "INTERVAL {}",
+        literal(&format!("{}{hours}:{minutes:0>2}", &offset[..1]))
+    ))
+}
+
+/// A zone that the server lacks would make each record a bad one.
+pub(super) async fn check_zone(
+    session: &mut Connection,
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let Some(zone) = zone(settings) else {
+        return Ok(());
+    };
+    let checked = session
+        .query(&format!("SELECT now() AT TIME ZONE {zone}"))
+        .await;
+    checked
+        .map(drop)
+        .map_err(|it| it.context("the time zone must be like Europe/Paris or +05:30"))
+}
+
 fn expand_url(url: &str) -> Result<Vec<(&'static str, String)>, String> {
     let rest = url
         .strip_prefix("jdbc:postgresql://")
@@ -207,7 +248,7 @@ fn decode(text: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    fn parse(lines: &str) -> Result<connect::Settings, String> {
+    fn parse(lines: &str) -> Result<Settings, String> {
         let pairs = lines.split_whitespace().filter_map(|it| it.split_once('='));
         let config = pairs
             .map(|(name, value)| (name.to_owned(), value.to_owned()))

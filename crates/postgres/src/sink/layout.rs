@@ -1,17 +1,18 @@
 //! Matches the fields of records with the columns of their table, and remembers the result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect::data::Field;
+use connect::data::{Field, Logical};
 use connect::{Context, Env, Error, Result, Schema, Str, Struct, Trouble, Value};
 
-use super::change::{Intent, Operation};
+use super::change::Intent;
 use super::encode::{self, Format};
 use super::evolution::{Demand, Evolution};
 use super::naming::TableName;
 use super::needs;
-use super::settings::{InsertMode, KEY_FIELDS, KeyMode, Options, TABLE_NAME};
+use super::sequences::Sequence;
+use super::settings::{KEY_FIELDS, KeyMode, Options};
 use super::table::Table;
 use crate::toast;
 use crate::wire::{Connection, identifier};
@@ -22,6 +23,7 @@ const LAYOUTS_PER_TOPIC_MAX: usize = 64;
 const STEPS_MAX: usize = 3200;
 
 /// Where the fields of records with the same topic and schemas go.
+#[derive(Default)]
 pub(super) struct Layout {
     /// It differs between all layouts of a task.
     pub id: u64,
@@ -30,6 +32,29 @@ pub(super) struct Layout {
     /// The columns of the key come first.
     pub columns: Vec<Column>,
     pub key_columns: usize,
+    /// The topic before the transforms.
+    pub topic: String,
+    /// See [`super::completeness`].
+    pub is_copy: bool,
+    /// See [`Table::only`].
+    pub only: &'static str,
+    pub skips_triggers: bool,
+    /// Whether a delete can reach other tables.
+    pub has_cascades: bool,
+    /// Whether different texts can be one key.
+    pub keeps_order: bool,
+    /// `ON CONFLICT` refuses such a key.
+    pub has_deferrable_key: bool,
+    pub has_sequences: bool,
+}
+
+/// The table for which a layout is wanted.
+pub(super) struct Target<'a, E: Env> {
+    pub context: &'a Context<E>,
+    pub name: &'a TableName,
+    pub is_copy: bool,
+    /// Whether the table may be created or changed.
+    pub may_change: bool,
 }
 
 pub(super) struct Column {
@@ -40,6 +65,12 @@ pub(super) struct Column {
     pub place: Place,
     pub format: Format,
     pub placeholder: Option<Value>,
+    /// No update can set it.
+    pub is_fixed: bool,
+    /// The sequence that follows its values.
+    pub sequence: Option<Sequence>,
+    /// An expression for the zone in which it shows an instant.
+    pub zone: Option<String>,
 }
 
 /// The position of a field in the record's key or row.
@@ -53,13 +84,12 @@ pub(super) enum Place {
 pub(super) struct Layouts {
     by_topic: BTreeMap<String, Vec<Cached>>,
     tables: BTreeMap<String, Table>,
-    /// For each table, the topics and the source's tables that this task has seen for it.
-    writers: BTreeMap<String, BTreeSet<(String, [String; 4])>>,
     evolution: Evolution,
     next_id: u64,
 }
 
 struct Cached {
+    route: String,
     source: [String; 4],
     key: Option<Schema>,
     row: Option<Schema>,
@@ -69,13 +99,14 @@ struct Cached {
 impl Layouts {
     pub fn find(&self, intent: &Intent<'_>) -> Option<Arc<Layout>> {
         let fits = |it: &&Cached| {
-            it.source == intent.source
+            it.route == intent.topic
+                && it.source == intent.source
                 && it.key.as_ref() == intent.key.as_ref().map(Struct::schema)
                 && it.row.as_ref() == intent.row.as_ref().map(Struct::schema)
         };
         Some(
             self.by_topic
-                .get(intent.topic)?
+                .get(intent.original_topic)?
                 .iter()
                 .rfind(fits)?
                 .layout
@@ -89,36 +120,43 @@ impl Layouts {
         !std::mem::take(&mut self.tables).is_empty()
     }
 
-    /// The table of a truncation. `None` if it does not exist.
-    pub async fn truncated(
+    /// Gives the columns of the sink's own table the types of a snapshot's rows. Returns whether it has tried to change one.
+    pub async fn conform(
         &mut self,
         session: &mut Connection,
         intent: &Intent<'_>,
         options: &Options,
-    ) -> Result<Option<Arc<Layout>>> {
+    ) -> Result<bool> {
         let name = options.naming.table(intent)?;
-        if self.note_writer(&name, intent).len() > 1 {
-            return Err(Error::bad_record(format_args!(
-                "{} also has the rows of other tables, so the sink does not truncate it. \
-                 Delete the rows yourself, and set truncate.enabled to false",
-                name.quoted
-            )));
+        let table = Table::read(session, &name.quoted).await?;
+        if !table.is_own || !options.evolves {
+            return Ok(false);
         }
-        let exists = Table::read(session, &name.quoted).await?.exists;
-        Ok(exists.then(|| self.layout(name.quoted, Vec::new(), 0)))
+        let (_, demand) = demand(&name, intent, options)?;
+        let names = Vec::from_iter(demand.fields.iter().map(|it| it.name.as_str()));
+        let matched = table.match_fields(&names, options.naming.quotes);
+        self.forget_table(&name.quoted);
+        Ok(self
+            .evolution
+            .conform(session, &demand, &table, &matched)
+            .await?)
     }
 
-    /// Creates or changes the table if the record needs that. Without `may_change`, it returns `None` instead.
+    /// `None` if the table must be created or changed for the record, and the target does not allow that.
     pub async fn create<E: Env>(
         &mut self,
-        context: &Context<E>,
         session: &mut Connection,
+        target: Target<'_, E>,
         intent: &Intent<'_>,
         options: &Options,
-        may_change: bool,
     ) -> Result<Option<Arc<Layout>>> {
-        let name = options.naming.table(intent)?;
-        let (places, demand) = demand(&name, intent, options)?;
+        let Target {
+            context,
+            name,
+            is_copy,
+            may_change,
+        } = target;
+        let (places, demand) = demand(name, intent, options)?;
         let names = Vec::from_iter(demand.fields.iter().map(|it| it.name.as_str()));
         for _ in 0..STEPS_MAX {
             let is_fresh = !self.tables.contains_key(&name.quoted);
@@ -138,9 +176,26 @@ impl Layouts {
             let matched = table.match_fields(&names, options.naming.quotes);
             match self.evolution.next_step(&demand, table, &matched) {
                 Ok(None) => {
-                    let columns = columns(&demand, &places, table, &matched)?;
-                    self.warn_of_sharing(context, &name, intent, options);
-                    let layout = self.layout(name.quoted.clone(), columns, demand.key.len());
+                    let mut columns = columns(&demand, &places, table, &matched)?;
+                    keep_sequences(context, &name.quoted, &mut columns, is_copy);
+                    let skips_triggers = options.skips_triggers.unwrap_or(is_copy)
+                        && table.skips_triggers(session, &name.quoted, options).await?;
+                    let mut key = demand.key.iter().filter_map(|it| matched[*it]);
+                    self.next_id += 1;
+                    let layout = Arc::new(Layout {
+                        id: self.next_id,
+                        table: name.quoted.clone(),
+                        has_sequences: columns.iter().any(|it| it.sequence.is_some()),
+                        columns,
+                        key_columns: demand.key.len(),
+                        topic: intent.original_topic.to_owned(),
+                        is_copy,
+                        only: table.only(),
+                        skips_triggers,
+                        has_cascades: table.is_referenced && !skips_triggers,
+                        keeps_order: key.any(|it| !table.columns[it].has_one_text()),
+                        has_deferrable_key: table.has_deferrable_key,
+                    });
                     self.remember(intent, &layout);
                     return Ok(Some(layout));
                 }
@@ -149,14 +204,12 @@ impl Layouts {
                 Err(error) => return Err(error),
                 Ok(Some(_)) if !may_change => return Ok(None),
                 Ok(Some(step)) => {
-                    if let Some(trouble) = self.evolution.run(session, &name, step).await? {
+                    if let Some(trouble) = self.evolution.run(session, name, step).await? {
                         context.raise(format!("type of {}", trouble.subject), trouble);
                     }
                 }
             }
-            self.tables.remove(&name.quoted);
-            (self.by_topic.values_mut())
-                .for_each(|all| all.retain(|it| it.layout.table != name.quoted));
+            self.forget_table(&name.quoted);
         }
         Err(Error::retriable(format_args!(
             "another session keeps changing {}",
@@ -164,69 +217,61 @@ impl Layouts {
         )))
     }
 
-    fn layout(&mut self, table: String, columns: Vec<Column>, key_columns: usize) -> Arc<Layout> {
-        self.next_id += 1;
-        Arc::new(Layout {
-            id: self.next_id,
-            table,
-            columns,
-            key_columns,
-        })
+    fn forget_table(&mut self, quoted: &str) {
+        self.tables.remove(quoted);
+        (self.by_topic.values_mut()).for_each(|all| all.retain(|it| it.layout.table != quoted));
     }
 
     fn remember(&mut self, intent: &Intent<'_>, layout: &Arc<Layout>) {
-        let cached = self.by_topic.entry(intent.topic.to_owned()).or_default();
+        let cached = self
+            .by_topic
+            .entry(intent.original_topic.to_owned())
+            .or_default();
         if cached.len() == LAYOUTS_PER_TOPIC_MAX {
             cached.remove(0);
         }
         cached.push(Cached {
+            route: intent.topic.to_owned(),
             source: intent.source.map(str::to_owned),
             key: intent.key.as_ref().map(|it| it.schema().clone()),
             row: intent.row.as_ref().map(|it| it.schema().clone()),
             layout: layout.clone(),
         });
     }
+}
 
-    fn note_writer(
-        &mut self,
-        name: &TableName,
-        intent: &Intent<'_>,
-    ) -> &BTreeSet<(String, [String; 4])> {
-        let writers = self.writers.entry(name.quoted.clone()).or_default();
-        // A tombstone has no source. Two writers are enough to know that the table is shared.
-        if (intent.operation != Operation::Delete || intent.source != [""; 4]) && writers.len() < 2
+/// Leaves only the sequences that the sink moves, and warns of the others in a copy.
+fn keep_sequences<E: Env>(
+    context: &Context<E>,
+    table: &str,
+    columns: &mut [Column],
+    is_copy: bool,
+) {
+    for column in columns {
+        let Some(sequence) = column.sequence.take().filter(|_| is_copy) else {
+            continue;
+        };
+        let name = &sequence.name;
+        let remedy = if !["smallint", "integer", "bigint", "numeric"]
+            .contains(&column.cast.as_str())
         {
-            writers.insert((intent.topic.to_owned(), intent.source.map(str::to_owned)));
-        }
-        writers
-    }
-
-    /// A fixed name merges topics on purpose. A placeholder suggests that each should have its own table.
-    fn warn_of_sharing<E: Env>(
-        &mut self,
-        context: &Context<E>,
-        name: &TableName,
-        intent: &Intent<'_>,
-        options: &Options,
-    ) {
-        let replaces_rows = options.mode != InsertMode::Insert && intent.key.is_some();
-        let writers = self.note_writer(name, intent);
-        if let Some(((one, _), (other, _))) = writers.first().zip(writers.last())
-            && one != other
-            && replaces_rows
-            && !options.naming.format.is_fixed()
-        {
-            let cause = format!(
-                "The topics {one} and {other} both go to this table, so rows with equal keys replace each other."
-            );
-            let remedy = format!(
-                "Change {TABLE_NAME}, or give them one name with the transform RegexRouter if they belong together."
-            );
-            context.raise(
-                format!("writers of {}", name.quoted),
-                Trouble::warning(&name.quoted, cause, remedy),
-            );
-        }
+            "The column has no plain numbers. Set the sequence with setval before an application writes to the copy.".to_owned()
+        } else if !sequence.is_allowed {
+            format!(
+                "Run GRANT SELECT, UPDATE ON SEQUENCE {name} TO the sink's role, and restart the task."
+            )
+        } else {
+            column.sequence = Some(sequence);
+            continue;
+        };
+        let cause = format!(
+            "This sequence does not follow the column {} of {table}, so it will give values that are in use.",
+            column.quoted
+        );
+        context.raise(
+            format!("sequence {name}"),
+            Trouble::warning(name, cause, remedy),
+        );
     }
 }
 
@@ -286,13 +331,23 @@ fn columns(
             .chain(others)
             .filter_map(|position| {
                 let (field, name) = (demand.fields[position], matched[position]?);
+                let stored = &table.columns[name];
+                let is_instant = matches!(
+                    field.schema.logical(),
+                    Some(Logical::Timestamp | Logical::Time)
+                ) || field.schema.name.as_deref()
+                    == Some("io.debezium.time.ZonedTimestamp");
+                let shows_zone = is_instant && stored.cast.ends_with(" without time zone");
                 Some(Column {
                     field: field.name.clone(),
                     quoted: identifier(name),
-                    cast: table.columns[name].cast.clone(),
+                    cast: stored.cast.clone(),
                     place: places[position],
-                    format: encode::choose(&field.schema).0,
+                    format: encode::for_column(&field.schema, &stored.cast),
                     placeholder: toast::placeholder(&field.schema),
+                    is_fixed: stored.is_fixed,
+                    sequence: stored.sequence.clone(),
+                    zone: demand.options.zone.clone().filter(|_| shows_zone),
                 })
             }),
     );

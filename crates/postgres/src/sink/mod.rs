@@ -1,7 +1,8 @@
 //! The sink: records become inserts, upserts and deletes, exactly once.
 //!
-//! A delivery is one transaction, unless it truncates or changes a table, or has a bad record. Each also compares and sets the offsets in a table of the target. So the
-//! target decides what has been stored, and the transaction of a zombie fails.
+//! A delivery is one transaction, unless it empties or changes a table, or has a bad record. Each also compares and sets
+//! the offsets in a table of the target. So the target decides what has been stored, and the transaction of a zombie
+//! fails. [`completeness`] knows whether a copy has all rows of its table.
 //!
 //! Values are always parameters. Names are quoted, and types come from the catalog or from our own list.
 
@@ -18,28 +19,40 @@ mod evolution;
 mod table;
 mod widening;
 
-mod gaps;
 mod offsets;
+mod sequences;
 mod statement;
+mod writing;
+
+mod completeness;
+mod displacement;
+mod recovery;
+mod registry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use connect::{
-    Assignment, Connector, Context, Delivery, Description, Env, Error, ErrorKind, Flush, Mistakes,
-    Offset, Result, Settings, Sink, SinkContext, SinkRecord, Str, TopicPartition, Trouble,
+    Assignment, Connector, Context, Delivery, Description, Env, Error, ErrorKind, EventKind, Flush,
+    Gap, Mistakes, Offset, Result, Settings, Sink, SinkContext, SinkRecord, TopicFacts,
+    TopicPartition, Trouble, Value,
 };
 
 use self::change::{Change, Intent, Operation};
-use self::gaps::Gaps;
-use self::layout::Layouts;
+use self::layout::{Layout, Layouts, Target};
+use self::naming::SOURCE_FIELDS;
 pub(crate) use self::offsets::OFFSETS_TABLE;
 use self::offsets::Offsets;
-use self::settings::{Options, TRUNCATES};
+use self::registry::{Need, REGISTRY_TABLE, Registry};
+use self::settings::Options;
+use self::writing::Part;
 use crate::database;
 use crate::wire::{Connection, Failure, Purpose, literal};
 
+/// So many flushes pass between two looks at what others have done to the target.
+const FLUSHES_PER_CHECK: u32 = 3;
 /// After this time in one transaction, the status shows a stall.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -52,29 +65,19 @@ pub struct PostgresSink<E: Env> {
     session: Connection,
     offsets: Offsets,
     layouts: Layouts,
-    gaps: Gaps,
-    /// The topics with more than one partition.
-    divided: BTreeSet<Str>,
+    registry: Registry,
+    facts: BTreeMap<String, TopicFacts>,
+    /// The topics whose snapshot has begun. Its first row brings the types that their tables must have.
+    renewed: BTreeSet<String>,
+    flushes: u32,
 }
 
 /// What a record adds to a transaction.
 enum Prepared {
     Nothing,
     Change(Change),
-    /// A change behind which the transaction must end.
-    Last(Change),
     /// The record must be the first of a transaction.
     Later,
-}
-
-/// The records of one transaction.
-#[derive(Default)]
-struct Part<'a> {
-    changes: Vec<Change>,
-    /// The record of each change.
-    records: Vec<&'a SinkRecord>,
-    /// The number of records, with those that change nothing.
-    length: usize,
 }
 
 impl<E: Env> Connector<E> for PostgresSink<E> {
@@ -93,9 +96,13 @@ impl<E: Env> Connector<E> for PostgresSink<E> {
 
     async fn validate(context: &Context<E>) -> Mistakes {
         match Connection::open(context, Purpose::Writing).await {
-            Ok(session) => {
+            Ok(mut session) => {
+                let checked = jdbc::check_zone(&mut session, context.settings()).await;
                 session.close().await;
-                Mistakes::default()
+                match checked {
+                    Err(failure) if !failure.is_retriable() => Mistakes::of(jdbc::ZONE, failure),
+                    _ => Mistakes::default(),
+                }
             }
             Err(failure) => database::blame(&failure),
         }
@@ -116,18 +123,36 @@ impl<E: Env> Sink<E> for PostgresSink<E> {
         context
             .explain_wait(PATIENCE, || stall(OFFSETS_TABLE), resuming)
             .await?;
-        let topics = assignment.partitions().map(|at| at.topic.clone());
-        let divided = topics.filter(|it| assignment.topic(it).is_some_and(|it| it.partitions > 1));
-        let options = Options::new(context.settings(), schema);
-        Ok(PostgresSink {
-            context,
+        let options = Options::new(context.settings(), schema.clone());
+        assignment.take_truncations();
+        if options.keeps_rows() && options.deletes {
+            assignment.watch_tombstones();
+        }
+        let facts = |at: &TopicPartition| {
+            Some((at.topic.to_string(), assignment.topic(&at.topic)?.clone()))
+        };
+        let facts = BTreeMap::from_iter(assignment.partitions().filter_map(facts));
+        let mut registry = Registry::open(&mut session, &schema, &context).await?;
+        registry.topics = facts
+            .keys()
+            .map(|it| (it.clone(), registry::Topic::default()))
+            .collect();
+        let mut sink = PostgresSink {
+            context: context.clone(),
             options,
             session,
             offsets,
             layouts: Layouts::default(),
-            gaps: Gaps::default(),
-            divided: divided.collect(),
-        })
+            registry,
+            facts,
+            renewed: BTreeSet::new(),
+            flushes: 0,
+        };
+        let stock = sink.take_stock(assignment);
+        (context
+            .explain_wait(PATIENCE, || stall(REGISTRY_TABLE), stock)
+            .await)?;
+        Ok(sink)
     }
 
     async fn put(&mut self, delivery: Delivery) -> Result<()> {
@@ -147,8 +172,16 @@ impl<E: Env> Sink<E> for PostgresSink<E> {
 
     /// `put` has committed everything.
     async fn flush(&mut self, _: Flush) -> Result<()> {
-        self.gaps.report(&self.context);
-        Ok(())
+        self.flushes += 1;
+        if self.flushes.is_multiple_of(FLUSHES_PER_CHECK) {
+            self.offsets.check(&mut self.session).await?;
+            self.inspect(None).await?;
+        }
+        self.follow_needs().await
+    }
+
+    async fn missed(&mut self, gap: &Gap) -> Result<()> {
+        self.pass(gap).await
     }
 
     async fn close(self) {
@@ -161,7 +194,29 @@ impl<E: Env> Sink<E> for PostgresSink<E> {
     ) -> Result<()> {
         let (mut session, schema) = connect(context).await?;
         let offsets = Offsets::open(&mut session, &schema, context).await?;
-        offsets.alter(&mut session, wanted).await?;
+        let registry = Registry::open(&mut session, &schema, context).await?;
+        // The user answers for the tables as they are, and for the records before an offset.
+        let accept = |(at, offset): (&TopicPartition, &Option<Offset>)| {
+            let columns = [
+                ("asked", "NULL"),
+                (
+                    "is_accepted",
+                    if offset.is_some() { "true" } else { "false" },
+                ),
+            ];
+            let (table, rows) = (&registry.table, registry.rows_of(&at.topic));
+            format!(
+                "UPDATE {table} SET mark = NULL WHERE {rows};{}",
+                registry.set_topic(&at.topic, &columns)
+            )
+        };
+        offsets
+            .alter(
+                &mut session,
+                wanted,
+                &String::from_iter(wanted.iter().map(accept)),
+            )
+            .await?;
         session.close().await;
         Ok(())
     }
@@ -188,7 +243,8 @@ impl<E: Env> PostgresSink<E> {
                 .explain_wait(PATIENCE, tables, self.write_together(&part, &ends))
                 .await
             {
-                Ok(()) => {}
+                Ok(true) => {}
+                Ok(false) => self.write_singly(&part, &ends).await?,
                 Err(failure) if failure.is_retriable() || failure.code().is_empty() => {
                     return Err(failure.into());
                 }
@@ -209,33 +265,53 @@ impl<E: Env> PostgresSink<E> {
     async fn next_part<'a>(&mut self, records: &'a [SinkRecord]) -> Result<Part<'a>> {
         let mut part = Part::default();
         for record in records {
-            let (change, is_last) = match self.prepare(record, part.length == 0).await {
-                Ok(Prepared::Nothing) => (None, false),
-                Ok(Prepared::Change(change)) => (Some(change), false),
-                Ok(Prepared::Last(change)) => (Some(change), true),
+            let change = match self.prepare(record, part.length == 0).await {
+                Ok(Prepared::Nothing) => None,
+                Ok(Prepared::Change(change)) => Some(change),
                 Ok(Prepared::Later) => break,
                 Err(error) if error.kind() == ErrorKind::BadRecord && part.length > 0 => break,
                 Err(error) => return Err(error),
             };
-            part.records.extend(change.is_some().then_some(record));
-            part.changes.extend(change);
-            part.length += 1;
-            if is_last {
-                break;
+            if let Some(change) = change {
+                if (part.changes.first())
+                    .is_some_and(|it| it.layout.skips_triggers != change.layout.skips_triggers)
+                {
+                    break;
+                }
+                part.records.push(record);
+                part.changes.push(change);
             }
+            part.length += 1;
         }
         Ok(part)
     }
 
-    /// Also creates or changes the record's table, if no change waits that was made for its old form.
+    /// Also creates, changes or empties the record's table, if no change waits that was made for its old form.
     async fn prepare(&mut self, record: &SinkRecord, is_first: bool) -> Result<Prepared> {
+        let completed = self.with_source(record);
+        let record = completed.as_ref().unwrap_or(record);
         let Some(intent) = Intent::of(record, &self.options)? else {
             return Ok(Prepared::Nothing);
         };
-        if intent.operation == Operation::Truncate {
-            return self.prepare_truncation(&intent, record, is_first).await;
+        let (topic, event) = (intent.original_topic, &record.event);
+        let is_unusual = event.begin.is_some()
+            || intent.operation == Operation::Truncate
+            || event.kind == EventKind::Read && self.renewed.contains(topic)
+            || self.registry.topics[topic].need == Some(Need::Unknown);
+        if is_unusual && !is_first {
+            return Ok(Prepared::Later);
         }
-        if intent.old.is_some() && self.divided.contains(&record.original.at.topic) {
+        if is_unusual {
+            let table = || stall(format_args!("the table for {}", intent.topic));
+            let context = self.context.clone();
+            context
+                .explain_wait(PATIENCE, table, self.prepare_table(&intent, record))
+                .await?;
+        }
+        if intent.operation == Operation::Truncate {
+            return Ok(Prepared::Nothing);
+        }
+        if intent.old.is_some() && self.is_divided(topic) {
             return Err(Error::bad_record(
                 "the update or delete has no key, and its topic has several partitions, so it has no order. \
                  Give the source table a primary key",
@@ -243,15 +319,11 @@ impl<E: Env> PostgresSink<E> {
         }
         let mut layout = self.layouts.find(&intent);
         if layout.is_none() {
-            let creating = self.layouts.create(
-                &self.context,
-                &mut self.session,
-                &intent,
-                &self.options,
-                is_first,
-            );
             let table = || stall(format_args!("the table for {}", intent.topic));
-            layout = self.context.explain_wait(PATIENCE, table, creating).await?;
+            let context = self.context.clone();
+            layout = context
+                .explain_wait(PATIENCE, table, self.new_layout(&intent, record, is_first))
+                .await?;
         }
         match layout {
             Some(layout) => {
@@ -261,78 +333,97 @@ impl<E: Env> PostgresSink<E> {
         }
     }
 
-    async fn prepare_truncation(
+    /// A tombstone whose delete event is compacted away belongs to the only table of its topic.
+    fn with_source(&self, record: &SinkRecord) -> Option<SinkRecord> {
+        if !record.record.value.value.is_null() || !record.event.source.is_null() {
+            return None;
+        }
+        let entries = &self.registry.topics[record.original.at.topic.as_str()].entries;
+        let source = &entries.last()?.source;
+        if source[1].is_empty() || entries.iter().any(|it| it.source[..2] != source[..2]) {
+            return None;
+        }
+        let fields = SOURCE_FIELDS.iter().zip(source);
+        let mut record = record.clone();
+        record.event.source =
+            Value::map(fields.map(|(name, it)| ((*name).into(), it.as_str().into())));
+        Some(record)
+    }
+
+    /// Does what a record asks of its whole table.
+    async fn prepare_table(&mut self, intent: &Intent<'_>, record: &SinkRecord) -> Result<()> {
+        let (topic, is_truncation) = (
+            intent.original_topic,
+            intent.operation == Operation::Truncate,
+        );
+        match record.event.begin {
+            Some(begin) => self.begin(intent, record, begin).await?,
+            None if is_truncation => self.truncate(intent, record).await?,
+            None => {}
+        }
+        if self.registry.topics[topic].need == Some(Need::Unknown) {
+            self.judge_late_start(intent, record).await?;
+        }
+        let empty = (is_truncation && record.event.begin.is_some() && self.options.creates)
+            .then(|| Intent::of_empty_table(record, &self.options))
+            .flatten();
+        let read = (record.event.kind == EventKind::Read).then_some(intent);
+        if let Some(intent) = empty.as_ref().or(read)
+            && self.renewed.remove(topic)
+            && self
+                .layouts
+                .conform(&mut self.session, intent, &self.options)
+                .await?
+        {
+            let target = self.options.naming.table(intent)?.quoted;
+            self.change_registry(topic, &self.registry.remark(&target))
+                .await?;
+        }
+        if let Some(empty) = empty {
+            self.new_layout(&empty, record, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Without `may_change`, it returns `None` if the table must be created or changed.
+    async fn new_layout(
         &mut self,
         intent: &Intent<'_>,
         record: &SinkRecord,
-        is_first: bool,
-    ) -> Result<Prepared> {
-        let topic = &record.original.at.topic;
-        match self.options.truncates {
-            None => Err(Error::bad_record(format_args!(
-                "the source's table was truncated. Set {TRUNCATES} to true to empty the copy, or to false to keep its rows"
-            ))),
-            Some(false) => {
-                let cause = "The source's table was truncated, and the copy has kept its rows.";
-                let remedy = format!("Set {TRUNCATES} to true to follow that.");
-                (self.context).raise(
-                    format!("truncation of {topic}"),
-                    Trouble::loss(topic, cause, remedy),
-                );
-                Ok(Prepared::Nothing)
-            }
-            Some(true) if self.divided.contains(topic) => Err(Error::bad_record(format_args!(
-                "the source's table was truncated, but its topic has several partitions, so the sink cannot tell which rows \
-                 came before that. Empty the copy, set {TRUNCATES} to false, and let the source copy the table again"
-            ))),
-            Some(true) if !is_first => Ok(Prepared::Later),
-            Some(true) => match self
-                .layouts
-                .truncated(&mut self.session, intent, &self.options)
-                .await?
-            {
-                Some(layout) => {
-                    Change::new(intent, record, layout, &self.options).map(Prepared::Last)
-                }
-                None => Ok(Prepared::Nothing),
-            },
-        }
-    }
-
-    async fn write_together(&mut self, part: &Part<'_>, ends: &Ends) -> Result<(), Failure> {
-        self.offsets.begin(&mut self.session, ends).await?;
-        for group in statement::groups(&part.changes) {
-            let incomplete = statement::run(&mut self.session, &group).await?;
-            self.gaps.note(&self.context, &group, &incomplete);
-        }
-        self.session.query("COMMIT").await.map(drop)
-    }
-
-    /// Finds the bad records. It keeps the order of the records, so it also satisfies constraints between rows
-    /// that the groups of [`PostgresSink::write_together`] have violated.
-    async fn write_singly(&mut self, part: &Part<'_>, ends: &Ends) -> Result<()> {
-        self.session.query("ROLLBACK").await?;
-        self.offsets.begin(&mut self.session, ends).await?;
-        self.session
-            .query("SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT record")
+        may_change: bool,
+    ) -> Result<Option<Arc<Layout>>> {
+        let (topic, name) = (intent.original_topic, self.options.naming.table(intent)?);
+        let is_copy = self.register(intent, record, &name.quoted).await?;
+        let target = Target {
+            context: &self.context,
+            name: &name,
+            is_copy,
+            may_change: false,
+        };
+        let mut layout = self
+            .layouts
+            .create(&mut self.session, target, intent, &self.options)
             .await?;
-        for (change, record) in part.changes.iter().zip(&part.records) {
-            match statement::run(&mut self.session, &[change]).await {
-                Ok(incomplete) => {
-                    self.gaps.note(&self.context, &[change], &incomplete);
-                    self.session
-                        .query("RELEASE record; SAVEPOINT record")
-                        .await?
-                }
-                Err(failure) if failure.is_about_data() => {
-                    self.context.reject(record, failure.to_string()).await?;
-                    self.session.query("ROLLBACK TO record").await?
-                }
-                Err(failure) => return Err(failure.into()),
+        if layout.is_none() && may_change {
+            // A dropped copy must not pass for a new one.
+            self.inspect(Some(topic)).await?;
+            let target = Target {
+                context: &self.context,
+                name: &name,
+                is_copy,
+                may_change,
             };
+            layout = self
+                .layouts
+                .create(&mut self.session, target, intent, &self.options)
+                .await?;
+            self.change_registry(topic, &self.registry.remark(&name.quoted))
+                .await?;
         }
-        self.session.query("COMMIT").await?;
-        Ok(())
+        if layout.is_some() && intent.key.is_some() {
+            self.warn_of_sharing(&name.quoted).await?;
+        }
+        Ok(layout)
     }
 }
 
@@ -367,6 +458,7 @@ async fn connect<E: Env>(context: &Context<E>) -> Result<(Connection, String)> {
             ))
             .await?;
     }
+    jdbc::check_zone(&mut session, context.settings()).await?;
     // The group's offsets are committed after the rows, and must not outlive them in a crash of the server.
     let sql = "SET xmloption = content; SET array_nulls = on; \
                SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'; \

@@ -4,6 +4,7 @@ use connect::{Error, Result};
 
 use super::OFFSETS_TABLE;
 use super::change::Intent;
+use super::registry::REGISTRY_TABLE;
 use crate::wire::identifier;
 
 /// PostgreSQL cuts longer names, so two of them could name one table or column.
@@ -129,7 +130,10 @@ impl Naming {
         };
         let quoted_schema = identifier(&schema);
         let quoted = format!("{quoted_schema}.{}", identifier(&table));
-        if schema.starts_with("pg_") || schema == "information_schema" || table == OFFSETS_TABLE {
+        if schema.starts_with("pg_")
+            || schema == "information_schema"
+            || [OFFSETS_TABLE, REGISTRY_TABLE].contains(&table.as_str())
+        {
             return Err(Error::bad_record(format_args!(
                 "the name {quoted} is reserved"
             )));

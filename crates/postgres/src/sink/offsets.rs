@@ -73,7 +73,8 @@ impl Offsets {
         })
     }
 
-    /// Starts each partition behind its stored records. A partition without any starts at the group's offset.
+    /// Starts each partition behind its stored records. A partition without any starts at the group's offset only if
+    /// another program has committed that. Otherwise the target has lost what this connector has written.
     ///
     /// An offset of another topic with the same name stays in the table, and fails each task until a user
     /// changes it. The group's offset confirms nothing, because a late commit can have reached the new topic.
@@ -97,7 +98,7 @@ impl Offsets {
         );
         let mut updates = String::new();
         for row in session.query(&sql).await.map_err(|it| self.explain(it))? {
-            let (at, offset) = (
+            let (at, mut offset) = (
                 TopicPartition::new(row.get::<String>(0)?, row.get(1)?),
                 Offset(row.get(2)?),
             );
@@ -105,7 +106,7 @@ impl Offsets {
                 && row.optional(3) != Some(id)
                 && !self.lacks_ids
             {
-                if row.optional(3).is_some() && offset != NOTHING_STORED {
+                if row.optional(3).is_some() && offset.0 > 0 {
                     return Err(doubt(&at, offset));
                 }
                 updates += &format!(
@@ -115,8 +116,21 @@ impl Offsets {
                     self.row(&at, offset)
                 );
             }
-            if offset != NOTHING_STORED {
-                assignment.resume_at(&at, offset);
+            let committed = assignment.committed(&at).map(|it| it.offset);
+            if let Some(committed) =
+                committed.filter(|it| it.0 == 0 || !assignment.was_read_before(&at))
+                && offset == NOTHING_STORED
+            {
+                let (table, row) = (&self.table, self.row(&at, offset));
+                updates += &format!(
+                    "UPDATE {table} SET next_offset = {} WHERE {COLUMNS} = {row};",
+                    committed.0
+                );
+                offset = committed;
+            }
+            match offset {
+                NOTHING_STORED => assignment.start_over(&at),
+                _ => assignment.resume_at(&at, offset),
             }
             self.known.insert(at, offset);
         }
@@ -124,11 +138,13 @@ impl Offsets {
     }
 
     /// Begins a transaction that moves the offsets to `ends`. It fails if another task has moved one.
+    /// Then it runs the queries in `checks`, which have no columns, and returns the number of their rows.
     pub async fn begin(
         &mut self,
         session: &mut Connection,
         ends: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<(), Failure> {
+        checks: &str,
+    ) -> Result<usize, Failure> {
         let mut sql = String::from("BEGIN;");
         for (at, end) in ends {
             let expected = self.row(at, self.known[at]);
@@ -137,25 +153,90 @@ impl Offsets {
                 self.table, end.0
             );
         }
-        match session.query(&sql).await?.len() == ends.len() {
-            true => Ok(()),
-            false => Err(Failure::retriable(format_args!(
-                "another task has moved this task's offsets in {}",
-                self.table
-            ))),
+        let rows = session.query(&(sql + checks)).await?;
+        match rows.iter().filter(|it| it.optional(0).is_some()).count() == ends.len() {
+            true => Ok(rows.len() - ends.len()),
+            false => Err(self.moved()),
         }
+    }
+
+    /// Moves one offset, and runs `statements` in the same transaction.
+    pub async fn commit(
+        &mut self,
+        session: &mut Connection,
+        at: &TopicPartition,
+        offset: Offset,
+        statements: &str,
+    ) -> Result<(), Failure> {
+        let ends = BTreeMap::from([(at.clone(), offset)]);
+        self.begin(session, &ends, "").await?;
+        session.query(&format!("{statements}COMMIT")).await?;
+        self.note_committed(ends);
+        Ok(())
+    }
+
+    /// Lets an idle task notice that a restore or another task has moved its offsets.
+    pub async fn check(&self, session: &mut Connection) -> Result<(), Failure> {
+        let sql = format!(
+            "SELECT topic, partition, next_offset FROM {} WHERE connector = {}",
+            self.table, self.connector
+        );
+        let rows = match session.query(&sql).await {
+            Err(failure) if failure.code() == "42P01" => Vec::new(),
+            rows => rows?,
+        };
+        let mut same = 0;
+        for row in rows {
+            let at = TopicPartition::new(row.get::<String>(0)?, row.get(1)?);
+            same += usize::from(self.known.get(&at) == Some(&Offset(row.get(2)?)));
+        }
+        (same == self.known.len())
+            .then_some(())
+            .ok_or_else(|| self.moved())
+    }
+
+    fn moved(&self) -> Failure {
+        Failure::retriable(format_args!(
+            "another task or a restore has moved this task's offsets in {}",
+            self.table
+        ))
+    }
+
+    pub fn has_stored(&self, at: &TopicPartition) -> bool {
+        self.known[at].0 > 0
+    }
+
+    /// The statement that makes all tasks start over with the topics that the query `topics` names.
+    pub fn reset(&self, topics: &str) -> String {
+        let (table, connector) = (&self.table, &self.connector);
+        format!(
+            "UPDATE {table} SET next_offset = {} WHERE connector = {connector} AND topic IN ({topics});",
+            NOTHING_STORED.0
+        )
+    }
+
+    /// The statement that sets offsets, whichever tasks have them.
+    pub fn overwrite(&self, offsets: &BTreeMap<TopicPartition, Offset>) -> String {
+        let rows = Vec::from_iter(offsets.iter().map(|(at, offset)| self.row(at, *offset)));
+        format!(
+            "INSERT INTO {} {COLUMNS} VALUES {} ON CONFLICT (connector, topic, partition) DO UPDATE SET next_offset = excluded.next_offset;",
+            self.table,
+            rows.join(", ")
+        )
     }
 
     pub fn note_committed(&mut self, ends: BTreeMap<TopicPartition, Offset>) {
         self.known.extend(ends);
     }
 
+    /// Sets offsets for a user, and runs `statements` in the same transaction.
     pub async fn alter(
         self,
         session: &mut Connection,
         wanted: &BTreeMap<TopicPartition, Option<Offset>>,
+        statements: &str,
     ) -> Result<(), Failure> {
-        let mut sql = String::new();
+        let mut sql = statements.to_owned();
         let id = if self.lacks_ids {
             ""
         } else {

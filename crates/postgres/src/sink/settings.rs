@@ -13,6 +13,7 @@ pub(super) const EVOLUTION: &str = "schema.evolution";
 pub(super) const INSERT_MODE: &str = "insert.mode";
 pub(super) const DELETES: &str = "delete.enabled";
 pub(super) const TRUNCATES: &str = "truncate.enabled";
+pub(super) const TRIGGERS: &str = "target.triggers";
 pub(super) const QUOTES: &str = "quote.identifiers";
 pub(super) const DOTS: &str = "table.name.dots";
 pub(super) const KEYS_INSERTS: &str = "insert.primary.key";
@@ -26,8 +27,13 @@ pub(super) struct Options {
     pub naming: Naming,
     pub mode: InsertMode,
     pub deletes: bool,
-    /// `None` makes a truncation a bad record.
-    pub truncates: Option<bool>,
+    pub truncates: bool,
+    /// `None` skips them in copies.
+    pub skips_triggers: Option<bool>,
+    /// See [`jdbc::zone`].
+    pub zone: Option<String>,
+    /// Whether the user wants only the records from the sink's first start on.
+    pub starts_at_end: bool,
     pub creates: bool,
     pub evolves: bool,
     /// Whether a new table gets a primary key.
@@ -74,7 +80,9 @@ pub(super) fn definition() -> Definition {
             .default("record_key"),
         Setting::list(KEY_FIELDS, "The fields that form the key, or the column for a key without fields.").alias("pk.fields"),
         Setting::boolean(DELETES, "Whether tombstones and delete events delete rows. They do by default with record_key."),
-        Setting::boolean(TRUNCATES, "Whether a truncate event empties the table, or is skipped. Without this setting it is a bad record."),
+        Setting::boolean(TRUNCATES, "Whether a truncate event empties the table, or is skipped with a warning. It empties it by default if the sink upserts and deletes."),
+        Setting::string(TRIGGERS, "Whether the target's triggers and foreign keys run. By default they are skipped if the sink upserts change events.")
+            .one_of(&["skip", "fire"]),
         Setting::string(EVOLUTION, "Whether tables and columns are created and widened.")
             .one_of(&["basic", "none", "validate-only"])
             .notes(&["validate-only"], "It works as none: the first record that does not fit its table fails.")
@@ -141,6 +149,7 @@ impl Options {
             _ => InsertMode::Update,
         };
         let is_basic = settings.string(EVOLUTION) == "basic";
+        let deletes = flag(DELETES).unwrap_or(key_mode == KeyMode::RecordKey);
         Options {
             naming: Naming {
                 format: TableFormat::parse(settings.string(TABLE_NAME))
@@ -150,8 +159,12 @@ impl Options {
                 quotes: settings.boolean(QUOTES),
             },
             mode,
-            deletes: flag(DELETES).unwrap_or(key_mode == KeyMode::RecordKey),
-            truncates: flag(TRUNCATES),
+            deletes,
+            truncates: flag(TRUNCATES).unwrap_or(deletes && mode == InsertMode::Upsert),
+            skips_triggers: settings.optional(TRIGGERS).map(|it| it == "skip"),
+            zone: jdbc::zone(settings),
+            starts_at_end: settings.optional("consumer.override.auto.offset.reset")
+                == Some("latest"),
             creates: flag(CREATES).unwrap_or(is_basic),
             evolves: flag(EVOLVES).unwrap_or(is_basic),
             creates_key: mode != InsertMode::Insert || settings.boolean(KEYS_INSERTS),
@@ -165,6 +178,11 @@ impl Options {
             included: list(INCLUDED),
             excluded: list(EXCLUDED),
         }
+    }
+
+    /// Whether a table keeps the current row of each key, and no history.
+    pub fn keeps_rows(&self) -> bool {
+        self.mode == InsertMode::Upsert && !matches!(self.key_mode, KeyMode::Kafka | KeyMode::None)
     }
 
     /// Whether a field beside the key is written.

@@ -1,33 +1,57 @@
 //! Writes many changes with few statements. Each column's values are one parameter, an array of texts.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use super::change::{Action, Change, shown_placeholder};
+use super::change::{Action, Change};
 use super::layout::Layout;
 use super::needs;
 use super::settings::KEY_FIELDS;
-use crate::wire::{Connection, Failure, literal};
+use crate::wire::{Connection, Failure};
 
+/// Until the end of the transaction, only the triggers run that would run for PostgreSQL's own subscriber.
+pub(super) const SKIP_TRIGGERS: &str = "SET LOCAL session_replication_role = replica;";
+pub(super) const GRANT_FOR_TRIGGERS: &str =
+    "GRANT SET ON PARAMETER session_replication_role TO the sink's role";
 const TEXT_OID: i32 = 25;
 
 /// Divides changes into the groups that one statement can write, in the order in which they must run.
 ///
 /// The changes of one key keep their order, because each runs in a later round than the one before. A change is
 /// left out if the next one for its key overwrites all that it wrote.
+///
+/// If different texts can be one key, all changes of a table keep their order, and only neighbours of the same kind
+/// share a round. PostgreSQL refuses such a statement if it has a key twice, and the records are then written singly.
 pub(super) fn groups(changes: &[Change]) -> Vec<Vec<&Change>> {
     let mut rounds: Vec<Option<u32>> = Vec::with_capacity(changes.len());
-    let mut newest = BTreeMap::new();
+    let (mut newest, mut last_of_table) = (BTreeMap::new(), BTreeMap::new());
     for (index, change) in changes.iter().enumerate() {
         let key = (
             &change.cells[..change.key_bytes],
             change.layout.table.as_str(),
         );
-        let Some(earlier) = newest.insert(key, index) else {
+        let is_alike = |it: usize| {
+            (changes[it].layout.id, &changes[it].action) == (change.layout.id, &change.action)
+        };
+        let earlier = newest.insert(key, index);
+        if change.layout.keeps_order {
+            let last = last_of_table.insert(key.1, index);
+            let round = last.map_or(Some(0), |it| {
+                rounds[it].map(|round| round + u32::from(!is_alike(it)))
+            });
+            if let Some(earlier) =
+                earlier.filter(|it| rounds[*it] == round && change.action != Action::Insert)
+            {
+                rounds[earlier] = None;
+            }
+            rounds.push(round);
+            continue;
+        }
+        let Some(earlier) = earlier else {
             rounds.push(Some(0));
             continue;
         };
-        let is_alike = (changes[earlier].layout.id, &changes[earlier].action)
-            == (change.layout.id, &change.action);
+        let is_alike = is_alike(earlier);
         let round = match (&changes[earlier].action, &change.action) {
             (Action::DeleteEqual | Action::ReplaceEqual, _) => rounds[earlier].map(|it| it + 1),
             (Action::Insert, _) => rounds[earlier].map(|it| it + u32::from(!is_alike)),
@@ -48,47 +72,38 @@ pub(super) fn groups(changes: &[Change]) -> Vec<Vec<&Change>> {
     groups.into_values().collect()
 }
 
-/// All changes have the same layout and action. Returns those that needed a stored row and found none.
-pub(super) async fn run<'a>(
-    session: &mut Connection,
-    group: &[&'a Change],
-) -> Result<Vec<&'a Change>, Failure> {
+/// All changes have the same layout and action. Returns false if one has needed a stored row and found none.
+pub(super) async fn run(session: &mut Connection, group: &[&Change]) -> Result<bool, Failure> {
     let (layout, action) = (&group[0].layout, &group[0].action);
+    let (parameters, mut is_complete) = (parameters(group), true);
+    for sql in Sql(layout).statements(action) {
+        let rows = session.execute(&sql, &parameters).await;
+        is_complete &= rows
+            .map_err(|it| explain(it, &layout.table, action))?
+            .is_empty();
+    }
+    Ok(is_complete)
+}
+
+/// An array for each column, for [`Sql::given`].
+pub(super) fn parameters(group: &[&Change]) -> Vec<Vec<u8>> {
+    let rows = 1 + usize::from(group[0].action == Action::ReplaceEqual);
     // One dimension, which can have nulls, with its length and its lower bound.
-    let rows = if *action == Action::ReplaceEqual {
-        2
-    } else {
-        1
-    };
     let header = [1, 1, TEXT_OID, (rows * group.len()) as i32, 1]
         .map(i32::to_be_bytes)
         .concat();
-    let mut arrays = vec![header; layout.columns.len()];
+    let width = group[0].layout.columns.len();
+    let mut arrays = vec![header; width];
     for change in group {
-        let mut rest = &change.cells[..];
-        for column in (0..rows).flat_map(|_| 0..layout.columns.len()) {
-            let length = i32::from_be_bytes(*rest.first_chunk().expect("each column has a cell"));
-            let (cell, after) = rest.split_at(4 + length.max(0) as usize);
+        for (column, cell) in (0..width).cycle().zip(change.split_cells()) {
             arrays[column].extend_from_slice(cell);
-            rest = after;
         }
     }
-    let mut incomplete = Vec::new();
-    for sql in sql(layout, action) {
-        let rows = session
-            .execute(&sql, &arrays)
-            .await
-            .map_err(|it| explain(it, &layout.table, action))?;
-        for row in rows {
-            incomplete.extend(group.get(row.get::<usize>(0)? - 1));
-        }
-    }
-    Ok(incomplete)
+    arrays
 }
 
 fn explain(failure: Failure, table: &str, action: &Action) -> Failure {
     let privileges = match action {
-        Action::Truncate => "TRUNCATE",
         Action::Delete | Action::DeleteEqual => "SELECT and DELETE",
         Action::Insert => "INSERT",
         Action::Upsert { .. } => "SELECT, INSERT and UPDATE",
@@ -102,105 +117,178 @@ fn explain(failure: Failure, table: &str, action: &Action) -> Failure {
     }
 }
 
-/// Only a statement that looks for missing rows returns any: their positions, from 1.
-fn sql(layout: &Layout, action: &Action) -> Vec<String> {
-    let Layout {
-        table,
-        columns,
-        key_columns,
-        ..
-    } = layout;
-    let list = |positions: &[usize], separator, item: &dyn Fn(usize) -> String| {
-        Vec::from_iter(positions.iter().copied().map(item)).join(separator)
-    };
-    let all = Vec::from_iter(0..columns.len());
-    let (key, others) = all.split_at(*key_columns);
-    let name = |it: usize| columns[it].quoted.clone();
-    let value = |it: usize| format!("given.c{it}::{}", columns[it].cast);
-    let changed = |unchanged: &[usize]| {
-        Vec::from_iter(others.iter().copied().filter(|it| !unchanged.contains(it)))
-    };
-    let given = format!(
-        "unnest({}) WITH ORDINALITY AS given({}, position)",
-        list(&all, ", ", &|it| format!("${}::text[]", it + 1)),
-        list(&all, ", ", &|it| format!("c{it}"))
-    );
-    let same_key = list(key, " AND ", &|it| {
-        format!("stored.{} = {}", name(it), value(it))
-    });
-    let insert = format!(
-        "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {given}",
-        list(&all, ", ", &name),
-        list(&all, ", ", &value)
-    );
-    let update = |changed: &[usize], value: &dyn Fn(usize) -> String| match changed {
-        [] => "DO NOTHING".to_owned(),
-        _ => format!(
-            "UPDATE SET {}",
-            list(changed, ", ", &|it| format!("{} = {}", name(it), value(it)))
-        ),
-    };
-    let sql = match action {
-        Action::Truncate => format!("TRUNCATE {table}"),
-        Action::Update { unchanged } => format!(
-            "MERGE INTO {table} AS stored USING {given} ON {same_key} WHEN MATCHED THEN {}",
-            update(&changed(unchanged), &value)
-        ),
-        Action::Delete => format!("DELETE FROM {table} AS stored USING {given} WHERE {same_key}"),
-        Action::Insert => insert,
-        // Texts are compared, because some types have no equality, and others one that ignores differences.
-        Action::DeleteEqual | Action::ReplaceEqual => {
-            let is_equal = list(&all, " AND ", &|it| {
+/// The parts of the statements for a layout. Columns are named by their positions in it.
+pub(super) struct Sql<'a>(pub &'a Layout);
+
+impl Sql<'_> {
+    /// Only a statement that looks for missing rows returns any.
+    fn statements(&self, action: &Action) -> Vec<String> {
+        let (target, given) = (self.target(), self.given());
+        let same_key = self.list(self.key(), " AND ", |it| {
+            format!("stored.{} = {}", self.name(it), self.value(it))
+        });
+        let merge = |changed: &[usize]| {
+            let update = self.update(changed, |it| self.value(it));
+            let update = update.as_deref().unwrap_or("DO NOTHING");
+            format!(
+                "MERGE INTO {target} AS stored USING {given} ON {same_key} WHEN MATCHED THEN {update}"
+            )
+        };
+        let others = |unchanged: &[usize]| {
+            Vec::from_iter(
+                self.all()
+                    .skip(self.0.key_columns)
+                    .filter(|it| !unchanged.contains(it)),
+            )
+        };
+        let delete = format!("DELETE FROM {target} AS stored USING {given} WHERE {same_key}");
+        let unchanged = match action {
+            Action::Update { unchanged } => return vec![merge(&others(unchanged))],
+            Action::Delete => return vec![delete],
+            Action::Insert => return vec![self.insert()],
+            Action::DeleteEqual | Action::ReplaceEqual => return vec![self.change_equal(action)],
+            Action::Upsert { unchanged } => unchanged,
+        };
+        // No update can set an identity column. A row with another value there is replaced.
+        let (fixed, changed): (Vec<_>, Vec<_>) = others(unchanged)
+            .into_iter()
+            .partition(|it| self.0.columns[*it].is_fixed);
+        let differs = self.list(fixed.iter().copied(), " OR ", |it| {
+            format!("stored.{} <> {}", self.name(it), self.value(it))
+        });
+        let mut statements =
+            Vec::from_iter((!fixed.is_empty()).then(|| format!("{delete} AND ({differs})")));
+        if !unchanged.is_empty() {
+            statements.push(format!("SELECT FROM {given} WHERE NOT EXISTS (SELECT FROM {target} AS stored WHERE {same_key}) LIMIT 1"));
+            statements.push(merge(&changed));
+        } else if self.0.has_deferrable_key {
+            let values = self.list(self.all(), ", ", |it| self.value(it));
+            statements.push(format!(
+                "{} WHEN NOT MATCHED THEN INSERT ({}) OVERRIDING SYSTEM VALUE VALUES ({values})",
+                merge(&changed),
+                self.names(self.all())
+            ));
+        } else {
+            let update = self.update(&changed, |it| format!("excluded.{}", self.name(it)));
+            let update = update.as_deref().unwrap_or("NOTHING");
+            statements.push(format!(
+                "{} ON CONFLICT ({}) DO {update}",
+                self.insert(),
+                self.names(self.key())
+            ));
+        }
+        statements
+    }
+
+    /// Texts are compared, because some types have no equality, and others one that ignores differences.
+    fn change_equal(&self, action: &Action) -> String {
+        let (target, given) = (self.target(), self.given());
+        let is_equal = self.list(self.all(), " AND ", |it| {
+            format!(
+                "stored.{}::text IS NOT DISTINCT FROM {}::text",
+                self.name(it),
+                self.value(it)
+            )
+        });
+        let is_found = "(stored.tableoid, stored.ctid) = (found.part, found.place)";
+        let delete = format!("DELETE FROM {target} AS stored USING found WHERE {is_found}");
+        let change = match action {
+            Action::DeleteEqual => format!("done AS ({delete})"),
+            // The insert reads what the delete returns, so it comes second.
+            _ if self.0.columns.iter().any(|it| it.is_fixed) => format!(
+                "done AS ({delete} RETURNING 1), added AS ({} WHERE given.position = 2 AND EXISTS (TABLE done))",
+                self.insert()
+            ),
+            _ => format!(
+                "done AS (UPDATE {target} AS stored SET {} FROM found, {given} WHERE given.position = 2 AND {is_found})",
+                self.list(self.all(), ", ", |it| format!(
+                    "{} = {}",
+                    self.name(it),
+                    self.value(it)
+                ))
+            ),
+        };
+        format!(
+            "WITH found(part, place) AS (SELECT stored.tableoid, stored.ctid FROM {target} AS stored, {given} \
+               WHERE given.position = 1 AND {is_equal} LIMIT 1), {change} SELECT WHERE NOT EXISTS (TABLE found)"
+        )
+    }
+
+    fn insert(&self) -> String {
+        let (names, values) = (
+            self.names(self.all()),
+            self.list(self.all(), ", ", |it| self.value(it)),
+        );
+        format!(
+            "INSERT INTO {} ({names}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {}",
+            self.0.table,
+            self.given()
+        )
+    }
+
+    fn update(&self, changed: &[usize], value: impl Fn(usize) -> String) -> Option<String> {
+        let pairs = self.list(changed.iter().copied(), ", ", |it| {
+            format!("{} = {}", self.name(it), value(it))
+        });
+        (!changed.is_empty()).then(|| format!("UPDATE SET {pairs}"))
+    }
+
+    /// The table without those that inherit from it.
+    pub fn target(&self) -> String {
+        format!("{}{}", self.0.only, self.0.table)
+    }
+
+    /// The rows in the parameters.
+    pub fn given(&self) -> String {
+        format!(
+            "unnest({}) WITH ORDINALITY AS given({}, position)",
+            self.list(self.all(), ", ", |it| format!("${}::text[]", it + 1)),
+            self.list(self.all(), ", ", |it| format!("c{it}"))
+        )
+    }
+
+    pub fn value(&self, position: usize) -> String {
+        let column = &self.0.columns[position];
+        match &column.zone {
+            None => format!("given.c{position}::{}", column.cast),
+            Some(zone) => {
+                let day = if column.cast.starts_with("timestamp") {
+                    ""
+                } else {
+                    "'1970-01-01 ' || "
+                };
                 format!(
-                    "stored.{}::text IS NOT DISTINCT FROM {}::text",
-                    name(it),
-                    value(it)
+                    "(({day}given.c{position})::timestamptz AT TIME ZONE {zone})::{}",
+                    column.cast
                 )
-            });
-            let is_found = "(stored.tableoid, stored.ctid) = (found.part, found.place)";
-            let change = match action {
-                Action::DeleteEqual => {
-                    format!("DELETE FROM {table} AS stored USING found WHERE {is_found}")
-                }
-                _ => format!(
-                    "UPDATE {table} AS stored SET {} FROM found, {given} WHERE given.position = 2 AND {is_found}",
-                    list(&all, ", ", &|it| format!("{} = {}", name(it), value(it)))
-                ),
-            };
-            format!(
-                "WITH found(part, place) AS (SELECT stored.tableoid, stored.ctid FROM {table} AS stored, {given} \
-                   WHERE given.position = 1 AND {is_equal} LIMIT 1), \
-                 done AS ({change}) SELECT 1 WHERE NOT EXISTS (TABLE found)"
-            )
+            }
         }
-        Action::Upsert { unchanged } if unchanged.is_empty() => {
-            let update = update(others, &|it| format!("excluded.{}", name(it)));
-            let word = if others.is_empty() { "" } else { "DO" };
-            format!(
-                "{insert} ON CONFLICT ({}) {word} {update}",
-                list(key, ", ", &name)
-            )
-        }
-        // ON CONFLICT would check the constraints of the row to insert, which lacks the unchanged values.
-        Action::Upsert { unchanged } => {
-            let first_value = |it| match unchanged.contains(&it) {
-                true => shown_placeholder(&columns[it].cast).map_or("DEFAULT".to_owned(), literal),
-                false => value(it),
-            };
-            let missing = format!(
-                "SELECT given.position FROM {given} WHERE NOT EXISTS (SELECT FROM {table} AS stored WHERE {same_key})"
-            );
-            let merge = format!(
-                "MERGE INTO {table} AS stored USING {given} ON {same_key} WHEN MATCHED THEN {} \
-                 WHEN NOT MATCHED THEN INSERT ({}) OVERRIDING SYSTEM VALUE VALUES ({})",
-                update(&changed(unchanged), &value),
-                list(&all, ", ", &name),
-                list(&all, ", ", &first_value)
-            );
-            return vec![missing, merge];
-        }
-    };
-    vec![sql]
+    }
+
+    pub fn name(&self, position: usize) -> &str {
+        &self.0.columns[position].quoted
+    }
+
+    fn names(&self, positions: Range<usize>) -> String {
+        self.list(positions, ", ", |it| self.name(it).to_owned())
+    }
+
+    pub fn all(&self) -> Range<usize> {
+        0..self.0.columns.len()
+    }
+
+    pub fn key(&self) -> Range<usize> {
+        0..self.0.key_columns
+    }
+
+    pub fn list(
+        &self,
+        positions: impl Iterator<Item = usize>,
+        separator: &str,
+        item: impl Fn(usize) -> String,
+    ) -> String {
+        Vec::from_iter(positions.map(item)).join(separator)
+    }
 }
 
 #[cfg(test)]
@@ -211,15 +299,19 @@ mod tests {
 
     use super::*;
 
-    /// A cell is a key, and two values. The second can be unchanged.
-    fn apply<'a>(changes: impl IntoIterator<Item = &'a Change>) -> BTreeMap<u8, (u8, u8)> {
+    /// A cell is a key, and two values. The second can be unchanged. With `folds`, the keys 0 and 2 are equal.
+    fn apply<'a>(
+        changes: impl IntoIterator<Item = &'a Change>,
+        folds: bool,
+    ) -> BTreeMap<u8, (u8, u8)> {
         let mut table = BTreeMap::new();
         for Change { action, cells, .. } in changes {
-            let row: &mut (u8, u8) = table.entry(cells[0]).or_default();
+            let key = if folds { cells[0] % 2 } else { cells[0] };
+            let row: &mut (u8, u8) = table.entry(key).or_default();
             match action {
                 Action::Upsert { unchanged } if unchanged.is_empty() => *row = (cells[1], cells[1]),
                 Action::Upsert { .. } => row.0 = cells[1],
-                _ => drop(table.remove(&cells[0])),
+                _ => drop(table.remove(&key)),
             }
         }
         table
@@ -227,9 +319,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn groups_have_the_effect_of_their_changes_in_order(steps in proptest::collection::vec((0..3_u8, 0..3_usize, 0..2_u64), 0..30)) {
+        fn groups_have_the_effect_of_their_changes_in_order(steps in proptest::collection::vec((0..3_u8, 0..3_usize, 0..2_u64), 0..30), keeps_order: bool) {
             let changes = Vec::from_iter(steps.into_iter().zip(1..).map(|((key, action, id), value)| Change {
-                layout: Arc::new(Layout { id, table: "t".into(), columns: Vec::new(), key_columns: 1 }),
+                layout: Arc::new(Layout { id, table: "t".into(), key_columns: 1, keeps_order, ..Layout::default() }),
                 action: if action == 2 { Action::Delete } else { Action::Upsert { unchanged: vec![2; action] } },
                 cells: vec![key, value],
                 key_bytes: 1,
@@ -238,7 +330,7 @@ mod tests {
             for group in &groups {
                 prop_assert!(group.iter().enumerate().all(|(at, one)| group[..at].iter().all(|it| it.cells[0] != one.cells[0])));
             }
-            prop_assert_eq!(apply(groups.into_iter().flatten()), apply(&changes));
+            prop_assert_eq!(apply(groups.into_iter().flatten(), keeps_order), apply(&changes, keeps_order));
         }
     }
 }

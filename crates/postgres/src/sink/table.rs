@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::naming::folded;
+use super::sequences::{self, Sequence};
+use super::settings::{Options, TRIGGERS};
+use super::statement::{GRANT_FOR_TRIGGERS, SKIP_TRIGGERS};
 use crate::wire::{Connection, Failure, literal};
 
 /// The comment of a table that the sink has created.
@@ -16,6 +19,18 @@ pub(super) struct Table {
     /// The columns of the primary key, in their order.
     pub key: Vec<String>,
     pub key_constraint: Option<String>,
+    pub has_unique_index: bool,
+    pub has_deferrable_key: bool,
+    /// Whether a foreign key refers to it.
+    pub is_referenced: bool,
+    pub can_truncate: bool,
+    /// Its `relkind`.
+    kind: String,
+    /// A trigger of a user, also on a partition.
+    trigger: Option<String>,
+    /// It also counts those of constraints.
+    has_triggers: bool,
+    is_granted_to_skip: bool,
 }
 
 #[derive(Default)]
@@ -26,19 +41,64 @@ pub(super) struct Stored {
     pub is_domain: bool,
     pub is_generated: bool,
     pub has_default: bool,
+    /// It is `GENERATED ALWAYS AS IDENTITY`.
+    pub is_fixed: bool,
+    /// Whether its collation takes different texts for equal.
+    pub is_folded: bool,
+    pub sequence: Option<Sequence>,
+}
+
+impl Stored {
+    /// Whether two values are equal only if the source writes the same text for them. `citext` and `numeric` are not so.
+    pub fn has_one_text(&self) -> bool {
+        let plain = [
+            "smallint",
+            "integer",
+            "bigint",
+            "uuid",
+            "text",
+            "character varying",
+            "bytea",
+            "boolean",
+            "date",
+        ];
+        let has_scale = self.modifier >= 0 && ["numeric", "bpchar"].contains(&self.cast.as_str());
+        !self.is_folded
+            && (plain.contains(&self.cast.as_str())
+                || self.cast.starts_with("timestamp")
+                || has_scale)
+    }
 }
 
 impl Table {
     pub async fn read(session: &mut Connection, quoted: &str) -> Result<Table, Failure> {
         let oid = format!("to_regclass({})", literal(quoted));
         let sql = format!(
-            "SELECT {oid} IS NOT NULL, obj_description({oid}, 'pg_class') = {}",
+            "SELECT relkind, obj_description(c.oid, 'pg_class') = {}, has_table_privilege(c.oid, 'TRUNCATE') AND relkind IN ('r', 'p'), \
+               EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique), \
+               EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND NOT indimmediate), \
+               is_referenced, has_triggers, trigger, has_parameter_privilege('session_replication_role', 'SET') \
+             FROM pg_class c, LATERAL ( \
+               SELECT bool_or(confrelid = tgrelid) AS is_referenced, bool_or(tgenabled = 'O') AS has_triggers, \
+                 min(tgname::text) FILTER (WHERE tgenabled = 'O' AND NOT tgisinternal) AS trigger \
+               FROM pg_trigger LEFT JOIN pg_constraint k ON k.oid = tgconstraint \
+               WHERE tgrelid = ANY (c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid)))) triggers WHERE c.oid = {oid}",
             literal(OWN_COMMENT)
         );
-        let row = session.query_one(&sql).await?;
+        let Some(row) = session.query(&sql).await?.pop() else {
+            return Ok(Table::default());
+        };
         let mut table = Table {
-            exists: row.is_true(0),
+            exists: true,
+            kind: row.get(0)?,
             is_own: row.is_true(1),
+            can_truncate: row.is_true(2),
+            has_unique_index: row.is_true(3),
+            has_deferrable_key: row.is_true(4),
+            is_referenced: row.is_true(5),
+            has_triggers: row.is_true(6),
+            trigger: row.optional(7).map(str::to_owned),
+            is_granted_to_skip: row.is_true(8),
             ..Table::default()
         };
         let sql = format!(
@@ -46,7 +106,8 @@ impl Table {
                SELECT attnum, atttypid FROM pg_attribute WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped \
                UNION SELECT attnum, typbasetype FROM typed JOIN pg_type USING (oid) WHERE typtype = 'd') \
              SELECT attname, format_type(typed.oid, -1), atttypmod, atttypid <> typed.oid, attgenerated <> '', \
-               atthasdef OR attidentity <> '', conname \
+               atthasdef OR attidentity <> '', conname, attidentity = 'a', \
+               (SELECT NOT collisdeterministic FROM pg_collation c WHERE c.oid = attcollation) \
              FROM typed JOIN pg_type USING (oid) JOIN pg_attribute USING (attnum) \
              LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p' AND attnum = ANY (conkey) \
              WHERE typtype <> 'd' AND attrelid = {oid} ORDER BY array_position(conkey, attnum)"
@@ -62,10 +123,55 @@ impl Table {
                 is_domain: row.is_true(3),
                 is_generated: row.is_true(4),
                 has_default: row.is_true(5),
+                is_fixed: row.is_true(7),
+                is_folded: row.is_true(8),
+                sequence: None,
             };
             table.columns.insert(row.get(0)?, stored);
         }
+        if table.columns.values().any(|it| it.has_default) {
+            for (name, sequence) in sequences::read(session, &oid).await? {
+                table
+                    .columns
+                    .entry(name)
+                    .and_modify(|it| it.sequence = Some(sequence));
+            }
+        }
         Ok(table)
+    }
+
+    /// What keeps a statement from the tables that inherit from this one. Its partitions belong to it.
+    pub fn only(&self) -> &'static str {
+        if self.kind == "r" { "ONLY " } else { "" }
+    }
+
+    /// Whether the writes to this table, as a copy, run under [`SKIP_TRIGGERS`]. They do so whenever the role may, so that
+    /// a later trigger is skipped too. The triggers of a view are what stores its rows.
+    pub async fn skips_triggers(
+        &self,
+        session: &mut Connection,
+        quoted: &str,
+        options: &Options,
+    ) -> Result<bool, Failure> {
+        if options.skips_triggers == Some(false) || !matches!(self.kind.as_str(), "r" | "p") {
+            return Ok(false);
+        }
+        if self.is_granted_to_skip || !self.has_triggers {
+            return Ok(self.is_granted_to_skip);
+        }
+        // A hosted server can allow it in its own way.
+        match (
+            session.query(&format!("{SKIP_TRIGGERS} SELECT")).await,
+            &self.trigger,
+        ) {
+            (Ok(_), _) => Ok(true),
+            (Err(failure), _) if failure.code() != "42501" => Err(failure),
+            (Err(_), None) => Ok(false),
+            (Err(_), Some(trigger)) => Err(Failure::fatal(format_args!(
+                "the trigger {trigger} of {quoted} could change the copied rows, and the role may not skip it. \
+                 Run {GRANT_FOR_TRIGGERS}, or set {TRIGGERS} to fire"
+            ))),
+        }
     }
 
     /// The column of each field, if it exists.

@@ -87,7 +87,13 @@ pub(super) async fn define_surveyed(
     entry: &Entry,
 ) -> Result<Definition> {
     let present = columns(session, oid).await?;
-    let is_published = |column: &&Column| entry.shape.columns.iter().any(|it| it.number == column.number);
+    let is_published = |column: &&Column| {
+        entry
+            .shape
+            .columns
+            .iter()
+            .any(|it| it.number == column.number)
+    };
     let columns = Vec::from_iter(present.iter().filter(is_published).cloned());
     let key = key(&present)
         .into_iter()

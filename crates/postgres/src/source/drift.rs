@@ -115,7 +115,11 @@ pub(super) fn inspect(entry: &mut Entry, options: &Options, relation: &Relation<
         return entry.note_gap(options, "It has had a name that the filters leave out.");
     }
     if options.names.topic(relation.schema, relation.name) != entry.topic {
-        note_other_topic(entry, options, "It has had another name for a while, and its topic keeps the rows that were deleted in that time.");
+        note_other_topic(
+            entry,
+            options,
+            "It has had another name for a while, and its topic keeps the rows that were deleted in that time.",
+        );
     }
     let (columns, mut last) = (entry.shape.columns.clone(), 0);
     for old in &relation.columns {
@@ -128,10 +132,7 @@ pub(super) fn inspect(entry: &mut Entry, options: &Options, relation: &Relation<
             _ => true,
         };
         if !is_same {
-            entry.refresh(
-                options,
-                &format!("Its column {} was altered.", old.name),
-            );
+            entry.refresh(options, &format!("Its column {} was altered.", old.name));
         }
     }
     for new in columns.iter().filter(|it| it.is_read && it.has_missing) {
@@ -210,9 +211,10 @@ pub(super) fn compare_topics(ledger: &mut Ledger, options: &Options) -> Vec<(u32
     for (earlier, heir, topic) in inherited {
         ledger.edit(earlier, |it| it.written.retain(|it| *it != topic));
         ledger.edit(heir, |it| {
-            it.expect_surplus(options, &format!(
-                "Its topic {topic} also has the rows of an earlier table."
-            ))
+            it.expect_surplus(
+                options,
+                &format!("Its topic {topic} also has the rows of an earlier table."),
+            )
         });
     }
     shared

@@ -234,9 +234,12 @@ impl Entry {
     /// Whether a snapshot has, or will have, the changes of a transaction, and could not be told from them.
     pub fn has_in_snapshot(&self, xid: u32) -> bool {
         // Without a key, a change needs its old row in the topic.
-        let lacks_rows = |it: &Want| it.is_whole() && (self.written.is_empty() || it.done.is_some());
+        let lacks_rows =
+            |it: &Want| it.is_whole() && (self.written.is_empty() || it.done.is_some());
         self.covered.as_ref().is_some_and(|(it, _)| it.sees(xid))
-            || !self.has_key() && self.copying.is_none() && self.wanted.as_ref().is_some_and(lacks_rows)
+            || !self.has_key()
+                && self.copying.is_none()
+                && self.wanted.as_ref().is_some_and(lacks_rows)
     }
 
     /// Adds a need. One snapshot serves all that wait, and begins after the last of them.
@@ -302,12 +305,15 @@ impl Entry {
     }
 
     pub fn miss_in_older_rows(&mut self, cause: &str) {
-        self.miss(&format!("{cause} The topic does not show that in the older rows."));
+        self.miss(&format!(
+            "{cause} The topic does not show that in the older rows."
+        ));
     }
 
     /// Asks for a truncation and all rows. Returns false if the settings do not allow that.
     pub fn replace(&mut self, options: &Options, cause: &str) -> bool {
-        let is_allowed = !self.is_gone && options.snapshots.repeats && options.can_clear(&self.name);
+        let is_allowed =
+            !self.is_gone && options.snapshots.repeats && options.can_clear(&self.name);
         if is_allowed {
             self.want(Want {
                 clears: true,

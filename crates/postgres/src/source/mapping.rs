@@ -82,7 +82,12 @@ impl Mapping {
         }
         if let Some(labels) = self.schema.parameter("allowed") {
             let labels = labels.replace("\\,", "\0");
-            return labels.split(',').next().unwrap_or_default().replace('\0', ",").into();
+            return labels
+                .split(',')
+                .next()
+                .unwrap_or_default()
+                .replace('\0', ",")
+                .into();
         }
         match self.format {
             Format::IsoTimestamp { .. } => Str::from_static("1970-01-01T00:00:00Z").into(),

@@ -135,7 +135,9 @@ impl Offset {
 
     /// The slot must keep the transactions that commit here or later.
     pub fn floor(&self) -> Lsn {
-        self.deferred.map_or(self.position, |it| it.min(self.position)).0
+        self.deferred
+            .map_or(self.position, |it| it.min(self.position))
+            .0
     }
 
     /// Notes that the stream has passed `position`.
@@ -200,8 +202,10 @@ mod tests {
 
     #[test]
     fn a_commit_in_a_quiet_stretch_was_skipped_unless_an_operator_has_moved_the_offset() {
-        let mut json = serde_json::json!({"commit_lsn": 9, "index": 0, "quiet_from": 5, "quiet_to": 9});
-        let skipped = |json: &Json| [4, 5, 8, 9].map(|it| Offset::parse(json).unwrap().has_skipped(Lsn(it)));
+        let mut json =
+            serde_json::json!({"commit_lsn": 9, "index": 0, "quiet_from": 5, "quiet_to": 9});
+        let skipped =
+            |json: &Json| [4, 5, 8, 9].map(|it| Offset::parse(json).unwrap().has_skipped(Lsn(it)));
         assert_eq!(skipped(&json), [false, true, true, false]);
         json["commit_lsn"] = 20.into();
         assert_eq!(skipped(&json), [false; 4]);

@@ -93,9 +93,16 @@ impl Options {
         );
         let truncates = settings.optional("truncate.handling.mode");
         // Debezium's consumers and transforms may not expect an event without a row.
-        let given = |name| settings.given().find(|(it, _)| *it == name).map_or("", |(_, it)| it);
-        let has_own_format = given("connector.class").to_lowercase().contains("source") && given("transforms").is_empty();
-        if !settings.is_given("skipped.operations") && (!has_own_format || truncates == Some("skip"))
+        let given = |name| {
+            settings
+                .given()
+                .find(|(it, _)| *it == name)
+                .map_or("", |(_, it)| it)
+        };
+        let has_own_format = given("connector.class").to_lowercase().contains("source")
+            && given("transforms").is_empty();
+        if !settings.is_given("skipped.operations")
+            && (!has_own_format || truncates == Some("skip"))
         {
             skipped.push("t".to_owned());
         }

@@ -58,11 +58,20 @@ pub(super) async fn provide(
         .query_one("SELECT current_setting('server_version_num')::int >= 180000")
         .await?
         .is_true(0);
-    let generated = if is_18 { ", publish_generated_columns = stored" } else { "" };
+    let generated = if is_18 {
+        ", publish_generated_columns = stored"
+    } else {
+        ""
+    };
     let (quoted, via_root) = (identifier(name), settings.boolean(VIA_ROOT));
-    let mut sql = format!("CREATE PUBLICATION {quoted} WITH (publish_via_partition_root = {via_root}{generated})");
+    let mut sql = format!(
+        "CREATE PUBLICATION {quoted} WITH (publish_via_partition_root = {via_root}{generated})"
+    );
     if mode != "no_tables" {
-        sql += &format!("; COMMENT ON PUBLICATION {quoted} IS {}", literal(OWN_PUBLICATION));
+        sql += &format!(
+            "; COMMENT ON PUBLICATION {quoted} IS {}",
+            literal(OWN_PUBLICATION)
+        );
     }
     session.query(&sql).await.map(drop).map_err(|failure| match failure.code() {
         // An earlier task has just done the same.
@@ -88,7 +97,8 @@ pub(super) fn lost(options: &Options) -> Error {
 /// Whether the source adds and removes the tables of the publication.
 pub(super) fn is_managed(settings: &Settings, survey: &Survey) -> bool {
     let mode = settings.string(AUTOCREATE);
-    !survey.publication.has_all && (mode == "filtered" || mode == "all_tables" && survey.publication.is_own)
+    !survey.publication.has_all
+        && (mode == "filtered" || mode == "all_tables" && survey.publication.is_own)
 }
 
 /// Why publishing a table would make PostgreSQL refuse statements of the application, and what to do about it.
@@ -99,7 +109,10 @@ pub(super) fn harm(survey: &Survey, oid: u32) -> Option<(String, &'static str)> 
     }
     let keyless_root = class.is_partitioned && !class.has_primary_key && class.grant.is_none();
     let (what, remedy) = match survey.without_identity(oid) {
-        _ if keyless_root => ("It has no primary key, so its new partitions have no replica identity".to_owned(), "Give it a primary key."),
+        _ if keyless_root => (
+            "It has no primary key, so its new partitions have no replica identity".to_owned(),
+            "Give it a primary key.",
+        ),
         None => return None,
         Some(leaf) => {
             let who = match class.is_partitioned {
@@ -108,7 +121,9 @@ pub(super) fn harm(survey: &Survey, oid: u32) -> Option<(String, &'static str)> 
             };
             match leaf.has_identity {
                 true => (
-                    format!("{who} has a generated column in its replica identity that is not published"),
+                    format!(
+                        "{who} has a generated column in its replica identity that is not published"
+                    ),
                     "Give it a primary key without that column, and REPLICA IDENTITY DEFAULT.",
                 ),
                 false => (
@@ -132,7 +147,10 @@ pub(super) async fn maintain(
 ) -> Result<Vec<u32>> {
     let identities = parse_identities(settings.optional(IDENTITIES).unwrap_or_default())
         .expect("the setting was checked");
-    let (name, is_managed) = (identifier(&options.publication), is_managed(settings, survey));
+    let (name, is_managed) = (
+        identifier(&options.publication),
+        is_managed(settings, survey),
+    );
     *failures = Failures {
         harmful: std::mem::take(&mut failures.harmful),
         ..Failures::default()
@@ -141,13 +159,23 @@ pub(super) async fn maintain(
     for (&oid, class) in &survey.classes {
         let is_chosen = is_chosen(options, class);
         let alter = |verb| format!("ALTER PUBLICATION {name} {verb} TABLE {};", class.only());
-        let is_lacking = is_managed && is_chosen && class.is_logged && survey.is_publishable(class) && !survey.covers(oid);
-        let identity = identities.iter().find(|(it, ..)| is_chosen && it.is_match(&class.full_name()));
+        let is_lacking = is_managed
+            && is_chosen
+            && class.is_logged
+            && survey.is_publishable(class)
+            && !survey.covers(oid);
+        let identity = identities
+            .iter()
+            .find(|(it, ..)| is_chosen && it.is_match(&class.full_name()));
         if let Some((.., clause)) = identity.filter(|(_, code, _)| *code != class.identity) {
             // PostgreSQL checks the identity against all publications when it plans a delete.
             let sql = format!(
                 "ALTER TABLE {table} REPLICA IDENTITY {clause}; {} EXPLAIN DELETE FROM {table}",
-                if is_lacking && !class.is_partitioned { alter("ADD") } else { String::new() },
+                if is_lacking && !class.is_partitioned {
+                    alter("ADD")
+                } else {
+                    String::new()
+                },
                 table = class.only(),
             );
             if failures.set_identity(session, oid, &sql).await? {
@@ -155,7 +183,8 @@ pub(super) async fn maintain(
                 continue;
             }
         }
-        let may_remove = is_managed && class.grant.is_some() && (is_chosen || survey.publication.is_own);
+        let may_remove =
+            is_managed && class.grant.is_some() && (is_chosen || survey.publication.is_own);
         let sql = match (is_lacking || may_remove).then(|| harm(survey, oid).is_some()) {
             Some(false) if is_lacking => alter("ADD"),
             Some(true) if may_remove => alter("DROP"),
@@ -171,7 +200,12 @@ pub(super) async fn maintain(
 
 impl Failures {
     /// Returns whether `sql` has succeeded.
-    async fn set_identity(&mut self, session: &mut Connection, oid: u32, sql: &str) -> Result<bool> {
+    async fn set_identity(
+        &mut self,
+        session: &mut Connection,
+        oid: u32,
+        sql: &str,
+    ) -> Result<bool> {
         let why = match self.harmful.get(&oid) {
             Some(why) => why.clone(),
             None => match self.attempt(session, sql).await? {
@@ -189,8 +223,15 @@ impl Failures {
 
     /// Runs statements in one transaction, and returns the server's refusal.
     async fn attempt(&mut self, session: &mut Connection, sql: &str) -> Result<Option<Failure>> {
-        let wait_ms = if self.lock_waits < LOCK_WAITS_MAX { LOCK_WAIT_MS } else { 1 };
-        match session.query(&format!("SET LOCAL lock_timeout = {wait_ms}; {sql}")).await {
+        let wait_ms = if self.lock_waits < LOCK_WAITS_MAX {
+            LOCK_WAIT_MS
+        } else {
+            1
+        };
+        match session
+            .query(&format!("SET LOCAL lock_timeout = {wait_ms}; {sql}"))
+            .await
+        {
             Ok(_) => Ok(None),
             Err(failure) if failure.code().is_empty() => Err(failure.into()),
             Err(failure) => {
@@ -208,7 +249,9 @@ impl Failures {
 
 fn explain(failure: &Failure) -> String {
     match failure.code() {
-        "42501" => format!("{failure} The role must be the OWNER of the table and of the publication."),
+        "42501" => {
+            format!("{failure} The role must be the OWNER of the table and of the publication.")
+        }
         "55P03" => "Another session has locked the table. See pg_locks.".to_owned(),
         _ => failure.to_string(),
     }

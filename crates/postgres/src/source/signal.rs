@@ -106,7 +106,10 @@ fn stop<E: Env>(task: &mut Task<E>, data: &str) -> Result<(), String> {
             let cause = format!("{} A signal has withdrawn its snapshot.", want.cause);
             if want.clears {
                 entry.doubt(cause.trim());
-            } else if !want.is_ordered || want.is_first() || want.is_whole() && (entry.written.is_empty() || want.done.is_some()) {
+            } else if !want.is_ordered
+                || want.is_first()
+                || want.is_whole() && (entry.written.is_empty() || want.done.is_some())
+            {
                 entry.miss(cause.trim());
             }
         });

@@ -16,7 +16,8 @@ use crate::pgoutput::{Lsn, Malformed};
 use crate::wire::{Connection, identifier, literal};
 
 /// The comment of a publication that the source has created.
-pub(super) const OWN_PUBLICATION: &str = "Ottla Connect adds and removes the tables of this publication.";
+pub(super) const OWN_PUBLICATION: &str =
+    "Ottla Connect adds and removes the tables of this publication.";
 pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 pub(super) struct Survey {
@@ -215,11 +216,16 @@ impl Survey {
 
     /// The table, or the first of its partitions, in which PostgreSQL refuses updates and deletes once they are published.
     pub fn without_identity(&self, oid: u32) -> Option<&Class> {
-        let Publication { has_generated, can_list_generated, .. } = self.publication;
+        let Publication {
+            has_generated,
+            can_list_generated,
+            ..
+        } = self.publication;
         self.leaves(oid).find(|it| {
             // Since version 18, all columns of the identity must be published.
             let generated = &it.generated_identity;
-            let is_withheld = generated.contains('v') || generated.contains('s') && !has_generated && it.column_list.is_none();
+            let is_withheld = generated.contains('v')
+                || generated.contains('s') && !has_generated && it.column_list.is_none();
             it.is_logged && (!it.has_identity || can_list_generated && is_withheld)
         })
     }
@@ -227,8 +233,11 @@ impl Survey {
     /// The first partition whose old rows lack columns that the events of the partitioned table need.
     pub fn with_other_identity(&self, oid: u32) -> Option<&Class> {
         let key = &self.classes[&oid].key_names;
-        let has_key = |leaf: &Class| !key.is_empty() && key.iter().all(|it| leaf.key_names.contains(it));
-        let mut partitions = self.leaves(oid).filter(|_| self.classes[&oid].is_partitioned);
+        let has_key =
+            |leaf: &Class| !key.is_empty() && key.iter().all(|it| leaf.key_names.contains(it));
+        let mut partitions = self
+            .leaves(oid)
+            .filter(|_| self.classes[&oid].is_partitioned);
         partitions.find(|it| it.has_identity && it.identity != "f" && !has_key(it))
     }
 
@@ -432,7 +441,11 @@ impl Place {
     /// The table for a `FROM` clause. It includes partitions, but not tables that inherit from it.
     pub fn only(&self) -> String {
         let only = if self.is_partitioned { "" } else { "ONLY " };
-        format!("{only}{}.{}", identifier(&self.schema), identifier(&self.name))
+        format!(
+            "{only}{}.{}",
+            identifier(&self.schema),
+            identifier(&self.name)
+        )
     }
 }
 
@@ -496,12 +509,18 @@ async fn classes(session: &mut Connection, publication: u32) -> Result<BTreeMap<
             key: row.optional(17).map(numbers).unwrap_or_default(),
             newest_column: row.get(18)?,
             key_index: row.get(19)?,
-            bases: (row.optional(20).unwrap_or_default().split(' ')).filter_map(|it| it.parse().ok()).collect(),
+            bases: (row.optional(20).unwrap_or_default().split(' '))
+                .filter_map(|it| it.parse().ok())
+                .collect(),
             has_primary_key: row.is_true(21),
             generated_identity: row.get(22).unwrap_or_default(),
-            key_names: (row.optional(23).and_then(crate::text::array::parse).into_iter().flatten())
-                .map(|it| it.map(Into::into))
-                .collect(),
+            key_names: (row
+                .optional(23)
+                .and_then(crate::text::array::parse)
+                .into_iter()
+                .flatten())
+            .map(|it| it.map(Into::into))
+            .collect(),
             partitions: Vec::new(),
         };
         classes.insert(row.get(0)?, class);

@@ -98,13 +98,17 @@ impl Table {
         for position in &table.key {
             let column = &mut table.definition.columns[*position];
             let is_same = |it: &&KeyPart| it.name == column.name && it.type_oid == column.type_oid;
-            let part = known.iter().find(is_same).cloned().unwrap_or_else(|| KeyPart {
-                name: column.name.clone(),
-                type_oid: column.type_oid,
-                is_required: column.is_required,
-                default: column.default.clone(),
-                labels: None,
-            });
+            let part = known
+                .iter()
+                .find(is_same)
+                .cloned()
+                .unwrap_or_else(|| KeyPart {
+                    name: column.name.clone(),
+                    type_oid: column.type_oid,
+                    is_required: column.is_required,
+                    default: column.default.clone(),
+                    labels: None,
+                });
             // The catalog knows nothing of a table that was dropped meanwhile.
             column.is_required |= part.is_required && column.type_name.is_empty();
             table.key_form.push(part);
@@ -279,10 +283,14 @@ impl Table {
             .iter()
             .all(|it| it.is_shown && it.mask.is_none());
         let name = |part| options.names.schema(&self.topic, part);
-        let key = self.key.iter().zip(&mut self.key_form).map(|(position, part)| {
-            let schema = part.schema(&self.definition, *position, options);
-            (&self.fields[*position].name, schema)
-        });
+        let key = self
+            .key
+            .iter()
+            .zip(&mut self.key_form)
+            .map(|(position, part)| {
+                let schema = part.schema(&self.definition, *position, options);
+                (&self.fields[*position].name, schema)
+            });
         self.key_schema =
             (!self.key.is_empty()).then(|| Schema::structure(key).name(name("Key")).build());
         let shown = self
@@ -303,9 +311,20 @@ impl KeyPart {
         let mut column = definition.columns[position].clone();
         column.is_required &= self.is_required;
         column.default.clone_from(&self.default);
-        let mut schema = Field::new(definition, &column, true, options).mapping.schema.to_builder();
-        if let Some((_, labels)) = schema.parameters.iter_mut().find(|(name, _)| name == "allowed") {
-            *labels = self.labels.get_or_insert_with(|| labels.to_string()).as_str().into();
+        let mut schema = Field::new(definition, &column, true, options)
+            .mapping
+            .schema
+            .to_builder();
+        if let Some((_, labels)) = schema
+            .parameters
+            .iter_mut()
+            .find(|(name, _)| name == "allowed")
+        {
+            *labels = self
+                .labels
+                .get_or_insert_with(|| labels.to_string())
+                .as_str()
+                .into();
         }
         schema.build()
     }

@@ -75,13 +75,19 @@ impl Watch {
         }
         if task.offset.deferred.is_none() {
             for oid in task.ledger.select(|it| {
-                it.copying.is_none() && it.covered.as_ref().is_some_and(|(_, end)| position.0 > *end)
+                it.copying.is_none()
+                    && it
+                        .covered
+                        .as_ref()
+                        .is_some_and(|(_, end)| position.0 > *end)
             }) {
                 task.ledger.edit(oid, |it| it.covered = None);
             }
         }
         drift::compare_topics(&mut task.ledger, &task.options);
-        if task.offset.deferred.is_none() && task.offset.snapshot.is_none() && self.surveyed_at.is_some_and(|(_, end)| position >= end)
+        if task.offset.deferred.is_none()
+            && task.offset.snapshot.is_none()
+            && self.surveyed_at.is_some_and(|(_, end)| position >= end)
         {
             drift::forget_gone(&mut task.ledger);
         }
@@ -90,9 +96,10 @@ impl Watch {
         } else {
             self.pause
         };
-        if self.is_due || self
-            .surveyed_at
-            .is_none_or(|(at, _)| task.now().since(at) >= pause)
+        if self.is_due
+            || self
+                .surveyed_at
+                .is_none_or(|(at, _)| task.now().since(at) >= pause)
         {
             self.survey(task, session, false).await?;
         }
@@ -158,7 +165,14 @@ impl Watch {
             return Err(publication::lost(&task.options));
         }
         let settings = task.context.settings();
-        let mut altered = publication::maintain(session, settings, &task.options, &before, &mut self.failures).await?;
+        let mut altered = publication::maintain(
+            session,
+            settings,
+            &task.options,
+            &before,
+            &mut self.failures,
+        )
+        .await?;
         if altered.is_empty() {
             return Ok((before, altered));
         }
@@ -173,12 +187,18 @@ impl Watch {
         self.is_due = false;
         let places = survey.classes.iter().map(|(oid, it)| (*oid, it.place()));
         let earlier = std::mem::replace(&mut self.places, places.collect());
-        let renamed = (self.places.iter()).filter(|(oid, it)| it.is_partitioned && earlier.get(oid) != Some(it));
+        let renamed = (self.places.iter())
+            .filter(|(oid, it)| it.is_partitioned && earlier.get(oid) != Some(it));
         self.renamed_roots.extend(renamed.map(|(oid, _)| *oid));
         if task.context.is_trial() {
             return Ok(());
         }
-        let mut troubles = shortfalls::find(task.context.settings(), &task.options, survey, &self.failures);
+        let mut troubles = shortfalls::find(
+            task.context.settings(),
+            &task.options,
+            survey,
+            &self.failures,
+        );
         if task
             .context
             .settings()
