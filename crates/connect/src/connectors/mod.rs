@@ -3,6 +3,7 @@
 mod file_sink;
 mod file_source;
 mod generator;
+mod rotation;
 
 pub(crate) use file_sink::FileSink;
 pub(crate) use file_source::FileSource;
