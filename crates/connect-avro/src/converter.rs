@@ -1,30 +1,73 @@
-//! The converter: its caches, and its calls to the registry.
+//! What the converters share: their caches, and their calls to the registry.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use connect_data::{
-    Bytes, ConvertError, Converter, Data, Error, ErrorKind, Preparation, RawHeader, Result, Schema,
-    SchemaCache, Str,
+    Bytes, ConvertError, Converter, Data, Error, ErrorKind, Part, Plugin, Preparation, RawHeader,
+    Result, Schema, SchemaCache, Settings, Str, Value,
 };
 use registry_http::registry::schema::wire;
 use registry_http::registry::{self, Definition, Format, Registry, SchemaId};
 
-use crate::from_avro::{self, Node};
-use crate::settings::{Options, Strategy};
-use crate::{decode, encode, to_avro};
+use crate::encode;
+use crate::settings::{self, Options, Strategy};
 
-pub(crate) struct AvroConverter {
+/// One format of the registry.
+pub(crate) trait Codec: Send + 'static {
+    const FORMAT: Format;
+    /// What it derives from a writer's schema.
+    type Reader: Send;
+
+    /// Adds its own settings.
+    fn define(shared: connect_data::Definition) -> connect_data::Definition;
+
+    fn new(settings: &Settings, options: Options) -> Self;
+
+    fn map(&self, schema: &Schema) -> Result<Mapped>;
+
+    /// Appends the payload for the schema that [`Codec::map`] gives.
+    fn write(&self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Result<()>;
+
+    fn reader(&self, schema: &registry::Schema) -> Result<Self::Reader>;
+
+    fn read(&self, reader: &mut Self::Reader, payload: &Bytes) -> Result<Data>;
+}
+
+/// A schema of Connect in a format of the registry.
+pub(crate) struct Mapped {
+    pub(crate) text: String,
+    /// The full name, if the schema is a struct.
+    pub(crate) record_name: Option<String>,
+}
+
+pub(crate) fn plugin<C: Codec>(class: &'static str) -> Plugin<dyn Converter, Part> {
+    let definition = C::define(settings::definition());
+    Plugin::<dyn Converter, Part>::new(class, definition, |settings, part| {
+        let options = Options::new(settings, part)?;
+        Ok(Box::new(RegistryConverter {
+            codec: C::new(settings, options),
+            registry: settings::registry(settings)?,
+            options,
+            written: SchemaCache::default(),
+            read: BTreeMap::new(),
+            missing: None,
+        }))
+    })
+}
+
+struct RegistryConverter<C: Codec> {
+    codec: C,
     registry: Registry,
     options: Options,
     written: SchemaCache<Written>,
     /// An error says why Connect cannot represent that schema.
-    read: BTreeMap<SchemaId, Result<Arc<Node>>>,
+    read: BTreeMap<SchemaId, Result<C::Reader>>,
     missing: Option<Missing>,
 }
 
 struct Written {
-    avro: to_avro::Avro,
+    mapped: Mapped,
     ids_by_topic: BTreeMap<Str, i32>,
 }
 
@@ -34,22 +77,11 @@ enum Missing {
     Schema(SchemaId),
 }
 
-impl AvroConverter {
-    pub(crate) fn new(registry: Registry, options: Options) -> AvroConverter {
-        AvroConverter {
-            registry,
-            options,
-            written: SchemaCache::default(),
-            read: BTreeMap::new(),
-            missing: None,
-        }
-    }
-
+impl<C: Codec> RegistryConverter<C> {
     fn written(&mut self, schema: &Schema) -> Result<&mut Written> {
-        let options = self.options;
         self.written.entry(schema, || {
             Ok(Written {
-                avro: to_avro::map(schema, options)?,
+                mapped: self.codec.map(schema)?,
                 ids_by_topic: BTreeMap::new(),
             })
         })
@@ -62,8 +94,8 @@ impl AvroConverter {
             registers,
             ..
         } = self.options;
-        let avro = &self.written(&schema)?.avro;
-        let subject = match (strategy, &avro.record_name) {
+        let mapped = &self.written(&schema)?.mapped;
+        let subject = match (strategy, &mapped.record_name) {
             (Strategy::Topic, _) => format!("{topic}-{}", if is_key { "key" } else { "value" }),
             (Strategy::Record, Some(name)) => name.clone(),
             (Strategy::TopicAndRecord, Some(name)) => format!("{topic}-{name}"),
@@ -73,7 +105,7 @@ impl AvroConverter {
                 ));
             }
         };
-        let definition = Definition::new(Format::Avro, avro.text.clone());
+        let definition = Definition::new(C::FORMAT, mapped.text.clone());
         let id = match registers {
             true => self.registry.register(&subject, &definition).await,
             false => self
@@ -101,30 +133,32 @@ impl AvroConverter {
             };
             failure(&error, kind).context(format_args!("cannot fetch the schema {id}"))
         })?;
-        let node = match (schema.format(), schema.resolved()) {
-            (_, Some(text)) => from_avro::map(&text),
-            (Format::Avro, None) => Err(Error::bad_record("its references are too deep")),
-            (other, None) => Err(Error::bad_record(format_args!(
-                "its format is {other}, not Avro"
+        let reader = match schema.format() {
+            format if format == C::FORMAT => self.codec.reader(&schema),
+            other => Err(Error::bad_record(format_args!(
+                "its format is {other}, not {}; {} reads it",
+                names(C::FORMAT).0,
+                names(other).1
             ))),
         };
         self.read.insert(
             id,
-            node.map_err(|why| why.context(format_args!("cannot use the schema {id}"))),
+            reader.map_err(|why| why.context(format_args!("cannot use the schema {id}"))),
         );
         Ok(())
     }
 }
 
-impl Converter for AvroConverter {
+impl<C: Codec> Converter for RegistryConverter<C> {
     fn encode(&mut self, topic: &Str, data: &Data) -> Result<Option<Bytes>, ConvertError> {
         let keeps_nulls = self.options.keeps_nulls;
         let schema = match &data.schema {
             None if data.value.is_null() => return Ok(None),
             None => {
-                return Err(Error::bad_record(
-                    "AvroConverter needs a schema, but this record has none; use JsonConverter",
-                )
+                return Err(Error::bad_record(format_args!(
+                    "{} needs a schema, but this record has none; use JsonConverter",
+                    names(C::FORMAT).1
+                ))
                 .into());
             }
             Some(schema) => schema,
@@ -142,7 +176,7 @@ impl Converter for AvroConverter {
         };
         let mut out = wire::frame(id, &[]);
         out.reserve(128);
-        encode::payload(&mut out, schema, value, keeps_nulls)?;
+        self.codec.write(&mut out, schema, value)?;
         Ok(Some(out.into()))
     }
 
@@ -170,16 +204,18 @@ impl Converter for AvroConverter {
             ),
             _ => Error::bad_record(error),
         })?;
-        let Some(node) = self.read.get(&id) else {
+        let Some(reader) = self.read.get_mut(&id) else {
             self.missing = Some(Missing::Schema(id));
             return Err(ConvertError::NotReady);
         };
-        let node = node.as_ref().map_err(Error::clone)?;
-        // Only the header of Protobuf adds to the payload, and that format was refused.
-        let payload = bytes.slice(bytes.len().saturating_sub(payload.len())..);
-        let value = decode::payload(node, &payload)
-            .map_err(|why| why.context(format_args!("invalid Avro for the schema {id}")))?;
-        Ok(Data::new(&node.schema, value))
+        let reader = reader.as_mut().map_err(|it| it.clone())?;
+        let payload = match payload {
+            Cow::Borrowed(part) => bytes.slice_ref(part),
+            Cow::Owned(joined) => joined.into(),
+        };
+        let format = names(C::FORMAT).0;
+        Ok((self.codec.read(reader, &payload))
+            .map_err(|why| why.context(format_args!("invalid {format} for the schema {id}")))?)
     }
 
     fn prepare(&mut self) -> Preparation<'_> {
@@ -190,6 +226,15 @@ impl Converter for AvroConverter {
                 None => Ok(()),
             }
         })
+    }
+}
+
+/// The name of the data, and that of their converter.
+fn names(format: Format) -> (&'static str, &'static str) {
+    match format {
+        Format::Avro => ("Avro", "AvroConverter"),
+        Format::Protobuf => ("Protobuf", "ProtobufConverter"),
+        Format::Json => ("JSON", "JsonSchemaConverter"),
     }
 }
 

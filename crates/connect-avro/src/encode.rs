@@ -116,7 +116,7 @@ impl Encoder<'_> {
     }
 }
 
-fn mismatch(schema: &Schema, value: &Value) -> Error {
+pub(crate) fn mismatch(schema: &Schema, value: &Value) -> Error {
     let (found, expected) = (value.type_name(), schema.type_name());
     Error::bad_record(format_args!(
         "the value, which is {found}, does not fit its schema of the type {expected}"

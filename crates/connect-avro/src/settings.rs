@@ -1,7 +1,7 @@
-//! The settings of the converter, which have Confluent's names.
+//! The settings that the converters share, which have Confluent's names.
 
 use connect_data::settings::Reach;
-use connect_data::{Definition, Mistakes, Part, Setting, Settings};
+use connect_data::{Definition, Error, Mistakes, Part, Setting, Settings};
 use registry_http::{HttpOptions, Registry, Secret};
 
 const URL: &str = "schema.registry.url";
@@ -58,7 +58,7 @@ pub(crate) fn definition() -> Definition {
         .default(true),
         Setting::boolean(
             "scrub.invalid.names",
-            "Whether _ replaces the characters that Avro's names cannot have.",
+            "Whether _ replaces the characters that the format's names cannot have.",
         )
         .default(false),
         Setting::boolean(
@@ -93,10 +93,6 @@ pub(crate) fn definition() -> Definition {
         "The converter always writes the same text for a schema.",
     )
     .harmless(
-        &["enhanced.avro.schema.support"],
-        "Records keep their full names, and enums are read as strings.",
-    )
-    .harmless(
         &[
             "http.connect.timeout.ms",
             "http.read.timeout.ms",
@@ -106,14 +102,38 @@ pub(crate) fn definition() -> Definition {
         ],
         "The task retries while the registry is down.",
     )
-    .lacks(&["use.schema.id", "use.latest.with.metadata"], OWN_SCHEMAS)
+    .lacks(
+        &[
+            "use.schema.id",
+            "use.schema.guid",
+            "use.latest.with.metadata",
+            "schema.format",
+            "propagate.schema.tags",
+        ],
+        OWN_SCHEMAS,
+    )
+    .lacks(
+        &["key.schema.id.", "value.schema.id."],
+        "The converter writes the id before the data. It also reads it from a header.",
+    )
+    .lacks(
+        &[
+            "key.subject.name.strategy.",
+            "value.subject.name.strategy.",
+            "subject.name.strategy.",
+        ],
+        "The strategies of the converter have no settings.",
+    )
     .lacks(
         &["schema.registry.ssl."],
         "The worker trusts the authorities of its machine.",
     )
-    .lacks(&["bearer.auth."], "Log in with basic.auth.user.info.")
     .lacks(
-        &["proxy.host", "proxy.port"],
+        &["bearer.auth.", "schema.registry.bearer.auth."],
+        "Log in with basic.auth.user.info.",
+    )
+    .lacks(
+        &["proxy.host", "proxy.port", "schema.registry.proxy."],
         "The worker connects to the registry directly.",
     )
     .lacks(
@@ -150,6 +170,20 @@ pub(crate) enum Strategy {
 }
 
 impl Options {
+    /// `name`, if it has only the characters that Avro and Protobuf allow, or if others may be replaced.
+    pub(crate) fn valid_name(self, name: &str, format: &str) -> connect_data::Result<String> {
+        let mut valid = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+        if valid.chars().next().is_none_or(|it| it.is_ascii_digit()) {
+            valid.insert(0, '_');
+        }
+        if valid != name && !self.scrubs_names {
+            return Err(Error::bad_record(format_args!(
+                "{format} does not allow the name {name:?}; set the converter's scrub.invalid.names=true"
+            )));
+        }
+        Ok(valid)
+    }
+
     pub(crate) fn new(settings: &Settings, part: Part) -> Result<Options, Mistakes> {
         let strategy = match part {
             Part::Key => settings.string(KEY_STRATEGY),
@@ -157,7 +191,7 @@ impl Options {
             Part::Header => {
                 return Err(Mistakes::of(
                     URL,
-                    "AvroConverter converts only keys and values, not headers.",
+                    "This converter converts only keys and values, not headers.",
                 ));
             }
         };

@@ -6,18 +6,13 @@ use connect_data::{Error, Field, Logical, Result, Schema, Type, Value};
 use serde_json::{Map, Value as Json, json};
 
 use crate::NAMESPACE;
+use crate::converter::Mapped;
 use crate::settings::Options;
 
 /// The precision of a decimal without the parameter `connect.decimal.precision`.
 const PRECISION: i32 = 64;
 
-pub(crate) struct Avro {
-    pub(crate) text: String,
-    /// The full name, if the schema is a struct.
-    pub(crate) record_name: Option<String>,
-}
-
-pub(crate) fn map(schema: &Schema, options: Options) -> Result<Avro> {
+pub(crate) fn map(schema: &Schema, options: Options) -> Result<Mapped> {
     let mut mapper = Mapper {
         options,
         records: Vec::new(),
@@ -30,7 +25,7 @@ pub(crate) fn map(schema: &Schema, options: Options) -> Result<Avro> {
         .next()
         .filter(|_| is_struct)
         .map(|(name, _)| name);
-    Ok(Avro { text, record_name })
+    Ok(Mapped { text, record_name })
 }
 
 /// Whether null is the first branch of an optional schema. A default must fit the first branch.
@@ -195,16 +190,7 @@ impl Mapper {
     }
 
     fn valid_name(&self, name: &str) -> Result<String> {
-        let mut valid = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
-        if valid.chars().next().is_none_or(|it| it.is_ascii_digit()) {
-            valid.insert(0, '_');
-        }
-        if valid != name && !self.options.scrubs_names {
-            return Err(Error::bad_record(format_args!(
-                "Avro does not allow the name {name:?}; set the converter's scrub.invalid.names=true"
-            )));
-        }
-        Ok(valid)
+        self.options.valid_name(name, "Avro")
     }
 }
 

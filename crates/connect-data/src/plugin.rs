@@ -164,18 +164,10 @@ impl Plugins {
 }
 
 /// Parts of the names of Java's plugins that a worker lacks, and what to do instead.
-const LACKING: [(&str, &str); 8] = [
+const LACKING: [(&str, &str); 6] = [
     (
         "CloudEvents",
         "Ottla does not write CloudEvents. Use JsonConverter or AvroConverter.",
-    ),
-    (
-        "Protobuf",
-        "Ottla converts no Protobuf. ByteArrayConverter passes such records on unchanged.",
-    ),
-    (
-        "JsonSchemaConverter",
-        "Ottla converts no JSON Schema. Use JsonConverter or AvroConverter.",
     ),
     (
         "apicurio",

@@ -10,5 +10,7 @@ pub(crate) fn standard() -> Worker<TokioEnv> {
         .sink::<connect_objects::ObjectSink<TokioEnv>>()
         .sink::<crate::http_sink::HttpSink>()
         .converter(connect_avro::plugin())
+        .converter(connect_avro::protobuf_plugin())
+        .converter(connect_avro::json_schema_plugin())
         .provide(postgres::Tls(crate::postgres_tls::connector))
 }

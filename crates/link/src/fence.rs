@@ -1,66 +1,24 @@
 //! What keeps producers and groups away from the source.
 //!
-//! Ottla has a seal for a topic, which its partitions enforce. Kafka has only ACLs.
+//! Ottla has a seal for a topic and for a group. Kafka has only ACLs, which `metadata::links::fences` describes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use client::Error;
 use client::admin::{ConfigChange, Resource as Configured, ResourceKind};
-use client::{Error, Repeat};
-use metadata::features::LINKS_VERSION;
-use metadata::links::{Fence, LinkedTopic, SEALED_BY};
+use metadata::links::{Fence, ItemKind, LEVEL, Link, LinkedTopic, SEALED_BY, fences};
 use protocol::describe_configs_request::DescribeConfigsResource;
-use protocol::{
-    DescribeAclsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    Str,
-};
+use protocol::{DescribeAclsRequest, DescribeConfigsRequest, Str};
 use security::Principal;
 use security::acl::{Acl, Operation, Pattern, Permission, Resource, WILDCARD};
-use types::{ErrorCode, Mono};
+use types::{ErrorCode, Mono, Uuid};
 
 use crate::site::some;
-use crate::source::{Client, Connection, failed};
+use crate::source::{self, Client, Connection, failed};
+use crate::vet;
 
 /// A topic with the fence that it has, or is to get.
 pub(crate) type Fenced = (Str, LinkedTopic);
-
-fn for_everyone(
-    permission: Permission,
-    operation: Operation,
-    resource: Resource,
-    name: &Str,
-) -> Acl {
-    Acl {
-        resource,
-        pattern: Pattern::Literal,
-        name: name.clone(),
-        principal: Principal::EVERYONE,
-        host: Str::from_static(WILDCARD),
-        operation,
-        permission,
-    }
-}
-
-pub(crate) fn of_topic(topic: &Str) -> Acl {
-    for_everyone(Permission::Deny, Operation::Write, Resource::Topic, topic)
-}
-
-pub(crate) fn of_group(group: &Str) -> Acl {
-    for_everyone(Permission::Deny, Operation::Read, Resource::Group, group)
-}
-
-/// The ACLs that a link creates for this fence, and deletes to lift it.
-pub(crate) fn acls(topic: &Str, fence: Fence) -> Vec<Acl> {
-    let allow = |operation| for_everyone(Permission::Allow, operation, Resource::Topic, topic);
-    match fence {
-        Fence::Acl => vec![of_topic(topic)],
-        Fence::OpeningAcl => vec![
-            allow(Operation::Read),
-            allow(Operation::DescribeConfigs),
-            of_topic(topic),
-        ],
-        Fence::None | Fence::FoundAcl | Fence::Seal => Vec::new(),
-    }
-}
 
 /// `None` if the source has no authorizer.
 pub(crate) async fn list_acls(client: &mut Client) -> Result<Option<Vec<Acl>>, String> {
@@ -76,35 +34,32 @@ pub(crate) fn has_acl(acls: &[Acl], resource: Resource, name: &str) -> bool {
         .any(|it| it.resource == resource && it.covers(name))
 }
 
-pub(crate) async fn can_seal(client: &mut Client) -> Result<bool, String> {
-    let versions = client
-        .api_versions()
-        .await
-        .map_err(failed("connect to a broker"))?;
-    Ok(versions.supports_feature(LINKS_VERSION))
-}
-
 /// Sets the kind of fence for each topic. The inner error says why the source can have none.
 pub(crate) async fn choose(
     client: &mut Client,
     topics: &mut [Fenced],
 ) -> Result<Result<(), String>, String> {
     let mut topics = Vec::from_iter(topics.iter_mut().filter(|(_, it)| !it.terms.is_unfenced));
-    if topics.is_empty() || can_seal(client).await? {
+    if topics.is_empty() || source::level(client).await? > 0 {
         topics.iter_mut().for_each(|(_, it)| it.fence = Fence::Seal);
-        return may_seal(client, topics.iter().map(|(name, _)| name)).await;
+        let names = Vec::from_iter(topics.iter().map(|(name, _)| name.clone()));
+        return vet::may_seal(client, &names).await;
     }
     let Some(acls) = list_acls(client).await? else {
         let why = "the source has no authorizer, so nothing can keep producers away from it; stop them, and add --unfenced";
         return Ok(Err(why.to_owned()));
     };
-    if !may_alter_cluster(client).await? {
+    if !vet::may_alter_cluster(client).await? {
         return Ok(Err("the link's user needs Alter on the source cluster, to create the ACL that is the fence".to_owned()));
     }
+    // An attempt that was interrupted can have left its rules.
+    let own = BTreeSet::from_iter(rules_of(topics[0].1.link, &acls).flatten());
+    let others = Vec::from_iter(acls.iter().filter(|it| !own.contains(*it)).cloned());
     let mut open = Vec::new();
     for (name, topic) in topics {
-        topic.fence = match has_acl(&acls, Resource::Topic, name) {
-            true if acls.binary_search(&of_topic(name)).is_ok() => Fence::FoundAcl,
+        let is_denied = (others.binary_search(&fences::denial(Resource::Topic, name))).is_ok();
+        topic.fence = match has_acl(&others, Resource::Topic, name) {
+            true if is_denied => Fence::FoundAcl,
             true => Fence::Acl,
             false => Fence::OpeningAcl,
         };
@@ -123,106 +78,186 @@ pub(crate) async fn choose(
     })
 }
 
-/// A link that may not set a fence may not lift it either, so it could not even cancel its promotion.
-async fn may_seal(
-    client: &mut Client,
-    topics: impl Iterator<Item = &Str>,
-) -> Result<Result<(), String>, String> {
-    let change = vec![(
-        SEALED_BY.to_owned(),
-        ConfigChange::Append("trial".to_owned()),
-    )];
-    let changes = Vec::from_iter(topics.map(|it| (Configured::topic(it.clone()), change.clone())));
-    let failed = failed("alter the settings of a topic");
-    for (topic, result) in client
-        .alter_configs(&changes, true)
-        .await
-        .map_err(&failed)?
-    {
-        match result {
-            Err(error) if error.is_retriable() => return Err(failed(error)),
-            Err(error) if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
-                return Ok(Err(format!(
-                    "the link's user needs AlterConfigs on {} at the source, to seal it",
-                    topic.name
-                )));
-            }
-            Err(error) => {
-                return Ok(Err(format!(
-                    "the source cannot seal {}: {error}",
-                    topic.name
-                )));
-            }
-            Ok(()) => {}
-        }
-    }
-    Ok(Ok(()))
+/// The rules of each fence that this link has at the source.
+fn rules_of(link: Uuid, acls: &[Acl]) -> impl Iterator<Item = Vec<Acl>> {
+    let labelled = acls.iter().filter_map(fences::labelled);
+    labelled.filter_map(move |(owner, rules)| (owner == link).then_some(rules))
 }
 
-async fn may_alter_cluster(client: &mut Client) -> Result<bool, String> {
-    let request = |_| DescribeClusterRequest {
-        include_cluster_authorized_operations: true,
-        ..Default::default()
-    };
-    let (cluster, check) = (client.cluster(), |it: &DescribeClusterResponse| {
-        Error::check(it.error_code, None)
-    });
-    let response = cluster
-        .call_any(Repeat::Always, cluster.deadline(), request, check)
-        .await;
-    let operations = response
-        .map_err(failed("describe the cluster"))?
-        .cluster_authorized_operations;
-    Ok(operations & (1 << Operation::Alter as i8) != 0)
+/// The ACLs that a link creates for the fence of a topic.
+pub(crate) fn acls(name: &Str, topic: &LinkedTopic) -> Vec<Acl> {
+    match topic.fence {
+        Fence::Acl | Fence::OpeningAcl => fences::rules(
+            topic.link,
+            Resource::Topic,
+            name,
+            topic.fence == Fence::OpeningAcl,
+        ),
+        Fence::None | Fence::FoundAcl | Fence::Seal => Vec::new(),
+    }
 }
 
 pub(crate) async fn place(client: &mut Client, topics: &[Fenced]) -> Result<(), String> {
-    change_seals(client, seals(topics), ConfigChange::Append).await?;
-    match all_acls(topics) {
-        acls if acls.is_empty() => Ok(()),
-        acls => client
-            .create_acls(&acls)
-            .await
-            .map_err(failed("create an ACL")),
-    }
-}
-
-pub(crate) async fn lift(client: &mut Client, topics: &[Fenced]) -> Result<(), String> {
-    change_seals(client, seals(topics), ConfigChange::Subtract).await?;
-    match all_acls(topics) {
-        acls if acls.is_empty() => Ok(()),
-        acls => client
-            .delete_acls(&acls)
-            .await
-            .map_err(failed("delete an ACL")),
-    }
-}
-
-fn all_acls(topics: &[Fenced]) -> Vec<Acl> {
-    topics
-        .iter()
-        .flat_map(|(name, it)| acls(name, it.fence))
-        .collect()
-}
-
-fn seals(topics: &[Fenced]) -> Vec<(Str, String)> {
     let sealed = topics.iter().filter(|(_, it)| it.fence == Fence::Seal);
-    sealed.map(|(name, it)| (name.clone(), it.seal())).collect()
+    let seals = sealed.map(|(name, it)| (Configured::topic(name.clone()), it.seal()));
+    change_seals(client, seals.collect(), ConfigChange::Append).await?;
+    create(
+        client,
+        topics
+            .iter()
+            .flat_map(|(name, it)| acls(name, it))
+            .collect(),
+    )
+    .await
+}
+
+/// Lifts what any attempt of the link has set for these topics. It changes nothing if there is nothing.
+pub(crate) async fn lift(
+    client: &mut Client,
+    link: &Link,
+    topics: &[Fenced],
+) -> Result<(), String> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    if source::level(client).await? == 0 {
+        let names = BTreeSet::from_iter(topics.iter().map(|(name, _)| name));
+        let listed = list_acls(client).await?.unwrap_or_default();
+        let own = rules_of(link.id, &listed)
+            .flatten()
+            .filter(|it| it.resource == Resource::Topic && names.contains(&it.name));
+        let known = topics.iter().flat_map(|(name, it)| acls(name, it));
+        return delete(client, own.chain(known).collect()).await;
+    }
+    let resources = Vec::from_iter(
+        topics
+            .iter()
+            .map(|(name, _)| Configured::topic(name.clone())),
+    );
+    let (keys, prefix) = ([Str::from_static(SEALED_BY)], format!("{}:", link.id));
+    let described = client
+        .describe_configs(&resources, Some(&keys), false, false)
+        .await;
+    let mut seals = BTreeMap::<Str, BTreeSet<String>>::new();
+    for (topic, entries) in described.map_err(failed("describe the settings of topics"))? {
+        let values = entries
+            .iter()
+            .flatten()
+            .filter_map(|it| it.value.as_deref());
+        let own = values
+            .flat_map(|it| it.split(','))
+            .filter(|it| it.starts_with(&prefix));
+        seals.insert(topic.name, own.map(str::to_owned).collect());
+    }
+    // The broker that has answered can lag.
+    for (name, topic) in topics.iter().filter(|(_, it)| it.fence == Fence::Seal) {
+        seals.entry(name.clone()).or_default().insert(topic.seal());
+    }
+    let seals = seals.into_iter().filter(|(_, it)| !it.is_empty());
+    let seals = seals.map(|(name, it)| (Configured::topic(name), Vec::from_iter(it).join(",")));
+    change_seals(client, seals.collect(), ConfigChange::Subtract).await
+}
+
+/// What the source offers to keep the members of a group away.
+pub(crate) enum GroupFences {
+    Seals,
+    /// With the rules that the source has. Without an authorizer, it has none.
+    Acls(Vec<Acl>),
+}
+
+impl GroupFences {
+    pub async fn of(client: &mut Client) -> Result<GroupFences, String> {
+        Ok(match source::level(client).await? >= LEVEL {
+            true => GroupFences::Seals,
+            false => GroupFences::Acls(list_acls(client).await?.unwrap_or_default()),
+        })
+    }
+
+    /// A group without ACLs gets no fence, because that would end `allow.everyone.if.no.acl.found` for the link, too.
+    /// Nor does one that an operator has locked out.
+    pub fn kind(&self, group: &Str) -> Option<ItemKind> {
+        let GroupFences::Acls(acls) = self else {
+            return Some(ItemKind::GroupSeal);
+        };
+        let denial = fences::denial(Resource::Group, group);
+        let is_locked = acls.contains(&denial) && fences::without_fences(acls).contains(&denial);
+        (has_acl(acls, Resource::Group, group) && !is_locked).then_some(ItemKind::GroupAcl)
+    }
+}
+
+/// A group, and the kind of item that stands for its fence.
+pub(crate) type FencedGroup = (Str, ItemKind);
+
+fn group_parts(link: &Link, groups: &[FencedGroup]) -> (Vec<(Configured, String)>, Vec<Acl>) {
+    let with = |kind| {
+        groups
+            .iter()
+            .filter(move |(_, it)| *it == kind)
+            .map(|(name, _)| name)
+    };
+    let seal = |name: &Str| {
+        (
+            Configured {
+                kind: ResourceKind::Group,
+                name: name.clone(),
+            },
+            link.seal(),
+        )
+    };
+    let rules =
+        with(ItemKind::GroupAcl).flat_map(|it| fences::rules(link.id, Resource::Group, it, false));
+    (
+        with(ItemKind::GroupSeal).map(seal).collect(),
+        rules.collect(),
+    )
+}
+
+pub(crate) async fn place_for_groups(
+    client: &mut Client,
+    link: &Link,
+    groups: &[FencedGroup],
+) -> Result<(), String> {
+    let (seals, rules) = group_parts(link, groups);
+    change_seals(client, seals, ConfigChange::Append).await?;
+    create(client, rules).await
+}
+
+pub(crate) async fn lift_for_groups(
+    client: &mut Client,
+    link: &Link,
+    groups: &[FencedGroup],
+) -> Result<(), String> {
+    let (seals, rules) = group_parts(link, groups);
+    change_seals(client, seals, ConfigChange::Subtract).await?;
+    delete(client, rules.into_iter().collect()).await
+}
+
+async fn create(client: &mut Client, rules: Vec<Acl>) -> Result<(), String> {
+    match rules.is_empty() {
+        true => Ok(()),
+        false => (client.create_acls(&rules).await).map_err(failed("create an ACL")),
+    }
+}
+
+/// The labels go last, so that no rule of a fence ever looks like an operator's.
+async fn delete(client: &mut Client, rules: BTreeSet<Acl>) -> Result<(), String> {
+    let (labels, rest): (Vec<_>, Vec<_>) = rules
+        .into_iter()
+        .partition(|it| fences::labelled(it).is_some());
+    for rules in [rest, labels].iter().filter(|it| !it.is_empty()) {
+        (client.delete_acls(rules).await).map_err(failed("delete an ACL"))?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn change_seals(
     client: &mut Client,
-    seals: Vec<(Str, String)>,
+    seals: Vec<(Configured, String)>,
     change: fn(String) -> ConfigChange,
 ) -> Result<(), String> {
-    let change = |(topic, seal)| {
-        (
-            Configured::topic(topic),
-            vec![(SEALED_BY.to_owned(), change(seal))],
-        )
-    };
+    let change = |(resource, seal)| (resource, vec![(SEALED_BY.to_owned(), change(seal))]);
     let changes = Vec::from_iter(seals.into_iter().map(change));
-    let failed = failed("alter the settings of a topic");
+    let failed = failed("change a seal");
     for (_, result) in client
         .alter_configs(&changes, false)
         .await
@@ -267,7 +302,7 @@ pub(crate) async fn known_to(
         known.extend(names.filter(|it| denied.contains(it)));
     }
     let sealed = with(|it| it == Fence::Seal).map(|(name, it)| (name.clone(), it.seal()));
-    let sealed = std::collections::BTreeMap::from_iter(sealed);
+    let sealed = BTreeMap::from_iter(sealed);
     if !sealed.is_empty() {
         let resource = |name: &Str| DescribeConfigsResource {
             resource_type: ResourceKind::Topic as i8,

@@ -6,22 +6,23 @@ use broker::links::Preview;
 use client::Topics;
 use flow::wait::within;
 use metadata::Image;
-use metadata::links::{Definition, Part};
-use protocol::Str;
+use metadata::links::{Action, Definition, LEVEL, Part, fences};
 use protocol::ottla_alter_link_response::PlannedTopic;
+use protocol::{OttlaAlterLinkRequest, Str};
+use security::acl::Resource;
 use types::ProducerId;
 
-use crate::copy::TOMBSTONE_MS_MIN;
-use crate::fence;
 use crate::site::{Site, some};
 use crate::source::{self, Client};
 use crate::steward::topics::{self, Original};
-use crate::steward::{groups, rights};
+use crate::steward::{acls, groups};
+use crate::{fence, vet};
 
 /// How long the notes about users, groups and ACLs may take.
 const NOTES_MS: i64 = 3_000;
 
-pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Result<Preview, String> {
+pub(crate) async fn look(site: Site, request: OttlaAlterLinkRequest) -> Result<Preview, String> {
+    let (name, definition) = (request.name, Definition::default().with(&request.settings)?);
     let (mut client, mut notes) = source::dial(&site, &name, &definition).await?;
     let (image, about_the_file) = (site.host.image(), notes.len());
     let source_cluster_id = source::identify(&mut client, Topics::All).await?;
@@ -40,12 +41,24 @@ pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Resul
     if originals.is_empty() && notes.len() == about_the_file {
         notes.push("the source shows the link's user no topic that matches; the expression must match whole names".to_owned());
     }
+    let mut refusal = acls::exposure(&mut client, &site, &definition).await?;
+    if request.action == Action::Reverse as i8 && refusal.is_none() {
+        let names = Vec::from_iter(originals.iter().map(|it| it.topic.name.clone()));
+        refusal = vet::may_seal(&mut client, &names).await?.err();
+        if definition.copies(Part::Groups) && !vet::may_alter_cluster(&mut client).await? {
+            refusal = Some(
+                "the link's user needs Alter on the source cluster, to fence the groups that move"
+                    .to_owned(),
+            );
+        }
+    }
     let mut taken = Vec::new();
     for topic in originals
         .iter()
         .filter_map(|it| image.topic(&it.topic.name))
     {
         let is_free = match image.links().topic(topic.id) {
+            _ if request.reversed.iter().any(|it| it.topic_id == topic.id) => true,
             Some(linked) => image
                 .links()
                 .named(&name)
@@ -59,7 +72,7 @@ pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Resul
         notes.push(topics::name_is_taken(taken));
     }
     about_topics(&originals, &image, &mut notes);
-    let asked = about_the_rest(&mut client, &site, &definition, &mut notes);
+    let asked = about_the_rest(&mut client, &definition, &mut notes);
     if within(&site.env, NOTES_MS, asked).await.is_none() {
         notes.push("the source is slow, so these notes are not complete".to_owned());
     }
@@ -69,6 +82,7 @@ pub(crate) async fn look(site: Site, name: Str, definition: Definition) -> Resul
     });
     Ok(Preview {
         source_cluster_id,
+        refusal,
         topics: planned.collect(),
         notes: notes.into_iter().map(Str::from).collect(),
     })
@@ -82,25 +96,6 @@ fn about_topics(originals: &[Original], image: &Image, notes: &mut Vec<String>) 
             some(ignored)
         ));
     }
-    let is_hasty = |it: &&Original| {
-        let kept_ms = it
-            .settings
-            .get("delete.retention.ms")
-            .and_then(|it| it.parse::<i64>().ok());
-        let compacts = it
-            .settings
-            .get("cleanup.policy")
-            .is_some_and(|it| it.contains("compact"));
-        compacts && kept_ms.is_some_and(|it| it < TOMBSTONE_MS_MIN)
-    };
-    let hasty = Vec::from_iter(originals.iter().filter(is_hasty).map(|it| &it.topic.name));
-    if !hasty.is_empty() {
-        notes.push(format!(
-            "delete.retention.ms of {} is below {} minutes, so a copy that lags can miss deletions unnoticed; raise it at the source",
-            some(hasty),
-            TOMBSTONE_MS_MIN / 60_000
-        ));
-    }
     if (1..ProducerId::UNIQUE_FROM.0).contains(&image.next_producer_id()) {
         notes.push(format!(
             "producers of this cluster have ids below {}, which the source uses, too; restart them before they write to a linked topic",
@@ -109,17 +104,17 @@ fn about_topics(originals: &[Original], image: &Image, notes: &mut Vec<String>) 
     }
 }
 
-async fn about_the_rest(
-    client: &mut Client,
-    site: &Site,
-    definition: &Definition,
-    notes: &mut Vec<String>,
-) {
+async fn about_the_rest(client: &mut Client, definition: &Definition, notes: &mut Vec<String>) {
     notes.push(
         "transactional ids, delegation tokens and the settings of brokers and groups stay behind"
             .to_owned(),
     );
+    let level = source::level(client).await.unwrap_or(0);
+    let brings_users = level >= LEVEL
+        && definition.copies(Part::Users)
+        && vet::may_alter_cluster(client).await == Ok(true);
     match client.list_users().await {
+        _ if brings_users => {}
         Ok(users) if users.is_empty() => {}
         Ok(users) => notes.push(format!(
             "passwords stay behind; create these users again: {}",
@@ -127,28 +122,19 @@ async fn about_the_rest(
         )),
         Err(_) => notes.push("passwords stay behind; create the users again".to_owned()),
     }
-    let (lists, failure) = groups::list(client).await;
+    let (_, failure) = groups::list(client).await;
     notes.extend(failure.filter(|_| definition.copies(Part::Groups)));
-    let shares = lists
-        .iter()
-        .flat_map(|(_, it)| it)
-        .filter(|it| it.group_type == "share");
-    let shares = Vec::from_iter(shares.map(|it| &it.group_id));
-    if !shares.is_empty() {
-        notes.push(format!(
-            "share groups stay behind: {}; let them finish at the source",
-            some(shares)
-        ));
-    }
     match fence::list_acls(client).await {
-        Ok(None) if fence::can_seal(client).await == Ok(false) => {
+        Ok(None) if level == 0 => {
             notes.push("the source has no authorizer, so it cannot be fenced, and a promotion needs --unfenced".to_owned());
         }
         Ok(Some(acls)) if definition.copies(Part::Acls) && !acls.is_empty() => {
-            let others = Vec::from_iter(acls.iter().filter(|it| !rights::is_of_clients(it)));
-            if !site.host.has_authorizer() {
-                notes.push(rights::NO_AUTHORIZER.to_owned());
-            } else if !others.is_empty() {
+            let (acls, selection) = (fences::without_fences(&acls), definition.topics());
+            let others = acls.iter().filter(|it| {
+                it.resource != Resource::Topic && !definition.copies_acl(it, &selection)
+            });
+            let others = Vec::from_iter(others);
+            if !others.is_empty() {
                 notes.push(format!(
                     "ACLs on the cluster, on users and on tokens stay behind: {}",
                     some(others)

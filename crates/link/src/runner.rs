@@ -8,9 +8,9 @@ use client::any_env::AnyEnv;
 use env::Env;
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::Definition;
-use protocol::Str;
+use metadata::links::Subject;
 use protocol::ottla_describe_links_response::LinkReport;
+use protocol::{OttlaAlterLinkRequest, OttlaInspectLinkRequest, OttlaInspectLinkResponse};
 use types::{ErrorCode, Uuid};
 
 use crate::Sources;
@@ -94,14 +94,34 @@ impl LinkRunner for Runner {
     fn preview(
         &self,
         host: Arc<dyn LinkHost>,
-        name: Str,
-        definition: Definition,
+        request: OttlaAlterLinkRequest,
     ) -> BoxFuture<'_, Result<Preview, String>> {
-        Box::pin(crate::preview::look(
-            self.site(host, Uuid::ZERO),
-            name,
-            definition,
-        ))
+        Box::pin(crate::preview::look(self.site(host, Uuid::ZERO), request))
+    }
+
+    fn vet(
+        &self,
+        host: Arc<dyn LinkHost>,
+        request: OttlaAlterLinkRequest,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(crate::vet::step(self.site(host, Uuid::ZERO), request))
+    }
+
+    fn inspect(
+        &self,
+        host: Arc<dyn LinkHost>,
+        request: OttlaInspectLinkRequest,
+    ) -> BoxFuture<'_, Result<OttlaInspectLinkResponse, String>> {
+        let site = self.site(host, request.link_id);
+        if request.subject != Subject::Commits as i8 {
+            return Box::pin(crate::check::answer(site, request));
+        }
+        let links = lock(&self.links);
+        let copier = links.get(&request.link_id).map(|it| &it.copier);
+        let known = Vec::from_iter(request.ranges.iter().map(|it| copier?.recall(it)));
+        Box::pin(
+            async move { Ok(crate::copy::commits::answer(&site, &request.ranges, known).await) },
+        )
     }
 
     fn forward(&self, produce: Produce) {

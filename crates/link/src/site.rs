@@ -64,6 +64,18 @@ impl Site {
         }
     }
 
+    /// Stores records, and waits until this broker knows them, or for a second.
+    pub async fn store(
+        &self,
+        records: &[MetadataRecord],
+        has_them: impl Fn(&Image) -> bool,
+    ) -> Result<bool, String> {
+        match self.propose(records).await?.into_iter().next() {
+            Some(refusal) => Err(refusal.into()),
+            None => Ok(self.await_image(1_000, has_them).await),
+        }
+    }
+
     /// Waits for metadata that are as wanted, but no longer than `ms`. Returns whether they are.
     pub async fn await_image(&self, ms: i64, is_wanted: impl Fn(&Image) -> bool) -> bool {
         let mut images = self.host.images();

@@ -4,12 +4,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::any_env::AnyEnv;
-use client::{Admin, Error, Node, Topics};
+use client::{Admin, Error, Lane, Node, TopicPartition, Topics};
 use env::{Env, Spawner};
+use metadata::features::LINKS_VERSION;
 use metadata::links::{Definition, Link};
+use protocol::fetch_request::{FetchPartition, FetchTopic};
 use protocol::{FetchRequest, Str};
-use types::Mono;
+use types::{Mono, Offset};
 
 use crate::site::Site;
 
@@ -125,14 +128,81 @@ fn unreachable(error: Error) -> String {
 
 /// Words for an error of the source. `what` is the attempt, such as "list its ACLs".
 pub(crate) fn failed(what: &str) -> impl Fn(Error) -> String {
-    move |error| match error
-        .code()
-        .is_some_and(|it| it.name().ends_with("AUTHORIZATION_FAILED"))
-    {
+    move |error| match is_forbidden(&error) {
         true => format!("the link may not {what} at the source; give its user that permission"),
         false if matches!(error, Error::Io { sent: false, .. }) => format!(
             "the link cannot {what} at the source: {error}; check that this broker runs, and that each node can reach the source's advertised.listeners"
         ),
         false => format!("the link cannot {what} at the source: {error}"),
     }
+}
+
+pub(crate) fn is_forbidden(error: &Error) -> bool {
+    (error.code()).is_some_and(|it| it.name().ends_with("AUTHORIZATION_FAILED"))
+}
+
+/// How much the source knows of links: 0 for Kafka, and up to [`metadata::links::LEVEL`] for Ottla.
+pub(crate) async fn level(client: &mut Client) -> Result<i16, String> {
+    let versions = client
+        .api_versions()
+        .await
+        .map_err(failed("connect to a broker"))?;
+    Ok(versions.supported_level(LINKS_VERSION))
+}
+
+/// About `bytes` of the batches from `offset` on. The last can be cut off. The client must know the partition.
+pub(crate) async fn read(
+    client: &mut Client,
+    at: &TopicPartition,
+    offset: Offset,
+    bytes: i32,
+) -> client::Result<Bytes> {
+    let cluster = client.cluster();
+    let (deadline, (leader, epoch)) = (cluster.deadline(), cluster.metadata().leader(at)?);
+    let partition = FetchPartition {
+        partition: at.partition,
+        current_leader_epoch: epoch,
+        fetch_offset: offset.0,
+        partition_max_bytes: bytes,
+        ..Default::default()
+    };
+    let topic = FetchTopic {
+        topic_id: cluster
+            .metadata()
+            .topic(&at.topic)
+            .map(|it| it.id)
+            .unwrap_or_default(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let request = FetchRequest {
+        max_bytes: bytes,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let connection = cluster.node(Lane::Main, leader, deadline).await?;
+    let version = connection.version::<FetchRequest>(FETCH_VERSION_MIN, i16::MAX)?;
+    let response = connection.send(&request, version)?.answer(deadline).await?;
+    Error::check(response.error_code, None)?;
+    let data = response
+        .responses
+        .into_iter()
+        .flat_map(|it| it.partitions)
+        .next()
+        .unwrap_or_default();
+    Error::check(data.error_code, None).map(|()| data.records.unwrap_or_default().into_bytes())
+}
+
+/// Where the log of a partition starts.
+pub(crate) async fn start(client: &mut Client, at: &TopicPartition) -> client::Result<Offset> {
+    let places = [(at.clone(), client::OffsetSpec::Earliest)].into();
+    let found = client
+        .list_offsets(places, client::Isolation::ReadUncommitted)
+        .await;
+    let start = found
+        .into_values()
+        .next()
+        .transpose()?
+        .and_then(|it| it.offset);
+    start.ok_or_else(|| Error::server(types::ErrorCode::OFFSET_NOT_AVAILABLE))
 }

@@ -43,3 +43,11 @@ pub mod avro_binary {
     pub use crate::avro::{Blocks, Input, write_bytes};
     pub use crate::varint::write as write_long;
 }
+
+/// Protobuf's messages with their descriptors, for the converter of Connect.
+#[doc(hidden)]
+pub mod protobuf_messages {
+    pub use prost_reflect as reflect;
+
+    pub use crate::protobuf::{decode_dynamic, field_name, value_name};
+}

@@ -312,7 +312,7 @@ impl Schema {
         self.0.height
     }
 
-    fn protobuf(&self) -> Result<&Protobuf, DataError> {
+    pub(crate) fn protobuf(&self) -> Result<&Protobuf, DataError> {
         match self.parsed() {
             Parsed::Protobuf(protobuf) => Ok(protobuf),
             _ => Err(DataError::new(format!(

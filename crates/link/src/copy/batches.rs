@@ -69,7 +69,11 @@ pub(super) fn diverged(end: NextOffset) -> String {
 pub(super) fn has_hole(mut end: NextOffset, batches: &[Batch]) -> bool {
     batches.iter().map(Batch::header).any(|it| {
         let expected = std::mem::replace(&mut end, it.next_offset());
+        // The source has such batches if it is a copy itself, or has failed over.
+        let is_filling =
+            it.records_count == 0 && it.max_timestamp == TimestampMs::NONE && !it.has_producer_id();
         end.0 - expected.0 > i64::from(it.records_count)
+            && !(is_filling && it.base_offset == expected.position())
     })
 }
 
@@ -170,7 +174,8 @@ mod tests {
             assert_eq!(batches[0].header().base_offset, Offset(7));
             assert_eq!(batches.last().unwrap().header().next_offset().0, 7 + width);
             assert!(batches.iter().all(|it| it.verify_crc().is_ok()));
-            assert!(has_hole(NextOffset(7), &batches));
+            assert_eq!(has_hole(NextOffset(7), &batches), width > WIDTH_MAX);
+            assert!(has_hole(NextOffset(6), &batches));
         }
     }
 }

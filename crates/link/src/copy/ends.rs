@@ -9,7 +9,7 @@ use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TimestampMs};
 
 use super::wire::Line;
 use crate::fence::{self, Fenced};
@@ -21,6 +21,8 @@ pub(super) struct Question {
     pub at: TopicPartition,
     pub leader_epoch: LeaderEpoch,
     pub topic: Fenced,
+    /// With a time, the answer has the first offset from then on in place of the start.
+    pub time: Option<TimestampMs>,
     pub reply: oneshot::Sender<client::Result<(Offset, SourceEnd)>>,
 }
 
@@ -46,7 +48,12 @@ pub(super) async fn run(mut line: Line, mut inbox: mpsc::UnboundedReceiver<Quest
                         has_fence: fenced.contains(&at.topic),
                         log_end: NextOffset(offset(ends)?),
                     };
-                    Ok((Offset(offset(starts)?), end))
+                    match starts.get(&at) {
+                        Some(Ok(..0)) if question.time.is_some() => {
+                            Ok((end.log_end.position(), end))
+                        }
+                        _ => Ok((Offset(offset(starts)?), end)),
+                    }
                 });
             let _ = question.reply.send(answer);
         }
@@ -91,15 +98,18 @@ async fn ask(
         }
     }
 
-    let partition = |&(partition_index, epoch): &(i32, i32)| ListOffsetsPartition {
+    let places = by_topic(questions.iter().map(|(at, it)| (at.clone(), it)));
+    let partition = |(partition_index, question): (i32, &Question)| ListOffsetsPartition {
         partition_index,
-        current_leader_epoch: epoch,
-        timestamp: EARLIEST,
+        current_leader_epoch: question.leader_epoch.0,
+        timestamp: question.time.map_or(EARLIEST, |it| it.0),
     };
-    let topics = epochs.iter().map(|(name, partitions)| ListOffsetsTopic {
-        name: name.clone(),
-        partitions: partitions.iter().map(partition).collect(),
-    });
+    let topics = places
+        .into_iter()
+        .map(|(name, partitions)| ListOffsetsTopic {
+            name,
+            partitions: partitions.into_iter().map(partition).collect(),
+        });
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: topics.collect(),

@@ -87,7 +87,13 @@ impl Forwarder {
         };
         let meta = copy.meta_of(&header);
         if let Ok(Some(appended)) = judge(&committed, &meta) {
-            return copy.answer(produce, Ok(produced(&committed, appended)));
+            let is_safe = copy.is_settled(&site.host.image(), appended.next_offset);
+            return copy.answer(
+                produce,
+                is_safe
+                    .then(|| produced(&committed, appended))
+                    .ok_or(UNKNOWN),
+            );
         }
         // The source takes any sequence from a producer that it does not know, so the first batch must be there.
         let overtakes = committed
@@ -152,7 +158,7 @@ async fn settle_all(copy: Arc<Copy>, mut queue: mpsc::UnboundedReceiver<Sent>) {
     }) = queue.recv().await
     {
         let left_ms = ms_between(site.now().min(batch.deadline), batch.deadline);
-        let result = within(&site.env, left_ms, copy.settle(&batch, stored)).await;
+        let result = within(&site.env, left_ms, copy.secure(&batch, stored)).await;
         if let Some(produce) = waiting.produce.take() {
             copy.answer(produce, result.unwrap_or(Err(UNKNOWN)));
         }
@@ -172,6 +178,27 @@ impl Copy {
                 .is_some_and(|it| it.config.message_timestamp_type == TimestampType::LogAppendTime),
             ..storage::batch_meta::of_header(header)
         }
+    }
+
+    /// Whether no failover can discard the records before `end`.
+    fn is_settled(&self, image: &metadata::Image, end: NextOffset) -> bool {
+        let first =
+            (image.settled_end(self.id)).and_then(|it| self.status.commits().first_after(it));
+        first.is_none_or(|(offset, _)| offset >= end.0)
+    }
+
+    async fn secure(
+        &self,
+        batch: &Forwarded,
+        stored: oneshot::Receiver<client::Result<Stored>>,
+    ) -> Result<Produced, ErrorCode> {
+        let produced = self.settle(batch, stored).await?;
+        let end = produced.appended.next_offset;
+        let is_safe = self
+            .site()
+            .await_image(PATIENCE_MS, |it| self.is_settled(it, end))
+            .await;
+        is_safe.then_some(produced).ok_or(UNKNOWN)
     }
 
     async fn settle(

@@ -6,6 +6,7 @@
 //! | `batches` | checks the batches of the source, and makes those that fill a gap |
 //! | `seam` | compares the last batch of a copy with the source's |
 //! | `closing` | how a copy ends, in a promotion and in a failover |
+//! | `commits` | the markers that commit a transaction |
 //! | `forward` | the batches that producers send to a copy |
 //! | `status` | how far a copy is |
 //! | `wire` | the leaders at the source, and a lane to each for every kind of request |
@@ -15,6 +16,7 @@ mod partition;
 
 mod batches;
 mod closing;
+pub(crate) mod commits;
 mod forward;
 mod seam;
 mod status;
@@ -33,12 +35,14 @@ use metadata::links::Phase;
 use metadata::{Image, TopicImage};
 use protocol::MetadataRecord;
 use protocol::ottla_describe_links_response::LinkReport;
+use protocol::ottla_inspect_link_request::InspectedRange;
+use protocol::ottla_inspect_link_response::RangeResult;
 use tokio::sync::mpsc;
-use types::{LeaderEpoch, TopicPartition, Uuid};
+use types::{LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 
 use self::forward::Forwarder;
 use self::partition::Leader;
-pub(crate) use self::partition::TOMBSTONE_MS_MIN;
+pub(crate) use self::status::OPEN_MAX;
 use self::status::Status;
 use self::wire::{Lanes, Wire};
 use crate::site::{Owned, Site};
@@ -134,15 +138,25 @@ impl Copier {
         self.copies.get(&id).map(|it| &it.forwarder)
     }
 
+    /// The commits in this range, if the leader remembers them all.
+    pub fn recall(&self, range: &InspectedRange) -> Option<RangeResult> {
+        let id = TopicPartition {
+            topic_id: range.topic_id,
+            partition: PartitionIndex(range.partition),
+        };
+        self.copies.get(&id)?.copy.status.commits().recall(range)
+    }
+
     pub fn report(&self) -> LinkReport {
         let (wire, image) = (&self.shared.wire, self.shared.wire.site.host.image());
         let partitions = self.copies.values().filter_map(|it| {
             let (id, registration) = (it.copy.id, image.registration(it.copy.id)?);
-            Some(
-                it.copy
-                    .status
-                    .report(id, registration.leader_epoch, registration.copy()?),
-            )
+            Some(it.copy.status.report(
+                id,
+                registration.leader_epoch,
+                registration.copy()?,
+                image.settled_end(id),
+            ))
         });
         LinkReport {
             link_id: wire.site.link,
@@ -153,6 +167,7 @@ impl Copier {
                 .into(),
             copied_bytes: wire.copied_bytes.get() as i64,
             forwarded_bytes: wire.forwarded_bytes.get() as i64,
+            is_throttled: wire.is_throttled(),
             partitions: partitions.collect(),
             ..Default::default()
         }

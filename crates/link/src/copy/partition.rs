@@ -15,16 +15,16 @@ use partition::{Drain, SourceEnd};
 use protocol::fetch_request::FetchPartition;
 use protocol::ottla_apply_link_request::AppliedPartition;
 use protocol::{OttlaApplyLinkRequest, OttlaLinkedPartitionRecord};
-use records::Batch;
+use records::{Batch, TransactionResult};
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, mutant};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant};
 
 use super::ends::Question;
 use super::fetches::{Fetched, PARTITION_BYTES_MAX, Want};
 use super::seam::Seam;
 use super::status::Committed;
 use super::wire::{Held, Route};
-use super::{Copy, batches};
+use super::{Copy, batches, commits};
 use crate::source::failed;
 
 const RETRY_MS_MIN: i64 = 20;
@@ -34,8 +34,6 @@ const ROUTE_CHECK_MS: i64 = 1_000;
 const NOTE_MS: i64 = 1_000;
 /// How often the metadata learn that a copy is current.
 const CURRENT_NOTE_MS: i64 = 5 * 60_000;
-/// With a shorter `delete.retention.ms`, each restart of a leader would stop a compacted copy.
-pub(crate) const TOMBSTONE_MS_MIN: i64 = 3 * CURRENT_NOTE_MS;
 
 /// Why the task starts again.
 pub(super) enum Halt {
@@ -56,6 +54,7 @@ pub(super) struct View {
     pub linked: Linked,
     config: Arc<TopicConfig>,
     has_own_retention: bool,
+    start: Option<TimestampMs>,
 }
 
 /// The end of the log, while the task runs without a problem.
@@ -63,6 +62,8 @@ pub(super) struct Cursor {
     pub state: CopyState,
     seam: Seam,
     has_appended: bool,
+    /// Whether it has found no backlog to skip.
+    starts_at_once: bool,
     /// The source's log start, if that is after the end of the copy.
     skips_to: Option<Offset>,
     uncommitted: mpsc::Sender<(Copied, Option<SourceEpoch>, Option<Held>)>,
@@ -113,13 +114,27 @@ impl Leader {
             ));
         }
         let Linked { topic, progress } = self.view().await.linked;
+        let (open, now) = (state.producers.open_transactions(), self.copy.site().now());
+        (self.copy.status.commits()).resume(
+            state.log_end,
+            open,
+            progress.commits_from.is_some(),
+            now,
+        );
         self.copy.status.commit(Committed {
             state: state.clone(),
             // After a failover, the log reaches offsets at which only the source has a forwarded batch.
             epoch: (progress.epoch).filter(|_| progress.end.is_none()),
         });
         if topic.phase == Phase::FailingOver && !progress.is_closed {
-            self.close_for_failover(&state, progress).await?;
+            self.close_for_failover(&state, &topic, progress).await?;
+            return Err(Halt::Again);
+        }
+        if topic.is_gone {
+            let id = self.copy.id.topic_id;
+            let is_back =
+                |image: &metadata::Image| image.links().topic(id).is_some_and(|it| !it.is_gone);
+            self.copy.site().await_image(CURRENT_NOTE_MS, is_back).await;
             return Err(Halt::Again);
         }
         if progress.is_closed || !progress.stopped.is_empty() {
@@ -139,6 +154,7 @@ impl Leader {
             seam: (self.seam(state.log_end, progress.epoch_before(state.log_end))).await,
             state,
             has_appended: false,
+            starts_at_once: false,
             skips_to: None,
             uncommitted,
             noted_current_at: None,
@@ -158,6 +174,7 @@ impl Leader {
                 linked: linked.clone(),
                 config: topic.config.clone(),
                 has_own_retention: link.definition.has_own_retention(),
+                start: link.definition.start.filter(|_| !topic.config.compacts()),
             },
             None => std::future::pending().await,
         }
@@ -183,6 +200,7 @@ impl Leader {
                 .wire
                 .route(&self.copy.at, self.copy.source_id)
                 .map_err(Halt::Problem)?;
+            self.skip_backlog(&mut cursor, &view, route).await?;
             let mut fetched = self.fetch(&cursor, &view, route).await?;
             if !cursor.seam.admits(&fetched)? {
                 continue;
@@ -221,6 +239,22 @@ impl Leader {
             self.copy.status.clear_problem();
             self.note_if_current(&mut cursor).await;
         }
+    }
+
+    /// A new copy of a link with a start time begins at the first record from then on.
+    async fn skip_backlog(
+        &self,
+        cursor: &mut Cursor,
+        view: &View,
+        route: Route,
+    ) -> Result<(), Halt> {
+        let is_new = cursor.state.log_end == NextOffset(0) && view.linked.progress.may_skip;
+        if view.start.is_some() && is_new && !cursor.starts_at_once && cursor.skips_to.is_none() {
+            let (first, _) = self.ask_ends(&view.linked, route, view.start).await?;
+            cursor.starts_at_once = first == Offset(0);
+            cursor.skips_to = Some(first).filter(|_| !cursor.starts_at_once);
+        }
+        Ok(())
     }
 
     async fn fetch(&self, cursor: &Cursor, view: &View, route: Route) -> Result<Fetched, Halt> {
@@ -277,12 +311,14 @@ impl Leader {
         &self,
         linked: &Linked,
         route: Route,
+        time: Option<TimestampMs>,
     ) -> Result<(Offset, SourceEnd), Halt> {
         let (reply, answer) = oneshot::channel();
         let question = Question {
             at: self.copy.at.clone(),
             leader_epoch: route.leader_epoch,
             topic: (self.copy.at.topic.clone(), (*linked.topic).clone()),
+            time,
             reply,
         };
         self.copy.shared.ends.send(route.broker, question);
@@ -300,7 +336,7 @@ impl Leader {
     async fn find_start(&self, cursor: &Cursor, view: &View, route: Route) -> Result<Offset, Halt> {
         let (end, (start, source)) = (
             cursor.state.log_end,
-            self.ask_ends(&view.linked, route).await?,
+            self.ask_ends(&view.linked, route, None).await?,
         );
         if start > cursor.skips_to.unwrap_or(end.position()) {
             return Ok(start);
@@ -393,13 +429,7 @@ impl Leader {
             .into_iter()
             .flatten()
             .min();
-        let is_late = behind_ms
-            > Some(
-                view.config
-                    .compaction
-                    .delete_retention_ms
-                    .max(TOMBSTONE_MS_MIN),
-            );
+        let is_late = behind_ms > Some(view.config.compaction.delete_retention_ms);
         if view.config.compacts() && is_late && end > NextOffset(0) && batches::has_hole(end, found)
         {
             let why = "the copy has been behind for longer than delete.retention.ms, so it may have missed deletions; `ottla topic delete --force` copies the topic again, and `ottla link resume` accepts the risk";
@@ -415,6 +445,7 @@ impl Leader {
         mut held: Option<Held>,
     ) -> Result<(), Halt> {
         self.copy.status.arrived(found.iter().map(Batch::header));
+        self.note_commits(&found).await?;
         while let Some(first) = found.first().map(|it| *it.header()) {
             let count = found
                 .iter()
@@ -433,6 +464,27 @@ impl Leader {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Makes sure that the metadata know of commits in this copy before it has one. Nothing after it may then be
+    /// compacted or uploaded until the recovery point has passed it.
+    async fn note_commits(&self, found: &[Batch]) -> Result<(), Halt> {
+        let Some(first) = found
+            .iter()
+            .find(|it| commits::outcome(it) == Some(TransactionResult::Commit))
+        else {
+            return Ok(());
+        };
+        let progress = self.view().await.linked.progress;
+        if progress.commits_from.is_some() || !self.copy.site().host.image().has_link_level() {
+            return Ok(());
+        }
+        let commits_from = Some(first.header().base_offset);
+        self.note(Progress {
+            commits_from,
+            ..progress.next()
+        })
+        .await
     }
 
     /// Makes sure that the metadata have the epoch that the next batches have at the source.
@@ -471,6 +523,10 @@ impl Leader {
         held: Option<Held>,
     ) -> Result<(), Halt> {
         let place = cursor.uncommitted.reserve().await.or(Err(Halt::Again))?;
+        self.copy
+            .status
+            .commits()
+            .add(&batches, self.copy.site().now());
         let copied = self.order(cursor.state.log_end, batches, false).await?;
         (cursor.state, cursor.has_appended) = (copied.state.clone(), true);
         place.send((copied, Some(epoch), held));
@@ -516,10 +572,16 @@ impl Leader {
         else {
             return;
         };
-        let (Linked { topic, progress }, now) = (self.view().await.linked, site.wall());
+        let (view, now) = (self.view().await, site.wall());
+        // After a restart, this note must show that no tombstone can have expired.
+        let interval_ms = match view.config.compacts() {
+            true => CURRENT_NOTE_MS.min(view.config.compaction.delete_retention_ms / 3),
+            false => CURRENT_NOTE_MS,
+        };
+        let Linked { topic, progress } = view.linked;
         let is_old = progress
             .current_at
-            .is_none_or(|it| now.0.abs_diff(it.0) > CURRENT_NOTE_MS as u64);
+            .is_none_or(|it| now.0.abs_diff(it.0) > interval_ms as u64);
         cursor.noted_current_at = Some(site.now());
         if (is_old || progress.may_skip) && !topic.phase.holds_producers() {
             self.propose(&Progress {
@@ -575,7 +637,7 @@ pub(super) async fn await_commit(
     }
 }
 
-fn refused_here(error: ErrorCode) -> Halt {
+pub(super) fn refused_here(error: ErrorCode) -> Halt {
     Halt::Problem(format!(
         "this cluster cannot write to the copy ({error}); see `ottla cluster health`"
     ))

@@ -53,6 +53,8 @@ pub(super) async fn run(mut line: Line, mut inbox: mpsc::UnboundedReceiver<Outgo
                 Ok(pending) => pending.answer(line.deadline()).await,
                 Err(error) => Err(error),
             };
+            line.wire
+                .heard_throttle(response.as_ref().map_or(0, |it| it.throttle_time_ms));
             answer(request, response);
         }
     }

@@ -1,15 +1,16 @@
 //! How far a copy is, and who writes to its source.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker::links::CopyState;
 use env::watch;
 use metadata::links::{Linked, Phase, SourceEpoch};
-use protocol::ottla_describe_links_response::PartitionReport;
+use protocol::ottla_describe_links_response::{OpenTransaction, PartitionReport};
 use records::BatchHeader;
 use types::{LeaderEpoch, Mono, NextOffset, ProducerId, Sequence, TopicPartition};
 
+use super::commits::Commits;
 use crate::site::{Site, lock, ms_between};
 
 /// A problem is shown when it has lasted so long. A change of the leader takes less.
@@ -18,6 +19,9 @@ const PASSING_MS: i64 = 1_500;
 const MEMORY_MS: i64 = 60_000;
 /// A copy that is further behind takes no batches of producers, and cannot tell who writes to its source.
 pub(super) const CURRENT_MS: i64 = 5_000;
+
+/// The most open transactions in a report.
+pub(crate) const OPEN_MAX: usize = 20;
 
 /// The committed part of the log.
 pub(super) struct Committed {
@@ -33,6 +37,7 @@ pub(super) struct Status {
     site: Site,
     committed: (watch::Sender<Latest>, watch::Receiver<Latest>),
     inner: Mutex<Inner>,
+    commits: Mutex<Commits>,
 }
 
 #[derive(Default)]
@@ -59,7 +64,12 @@ impl Status {
             site,
             committed: watch::channel(None),
             inner: Mutex::new(inner),
+            commits: Mutex::default(),
         }
+    }
+
+    pub fn commits(&self) -> MutexGuard<'_, Commits> {
+        lock(&self.commits)
     }
 
     pub fn committed(&self) -> Latest {
@@ -156,6 +166,7 @@ impl Status {
         id: TopicPartition,
         leader_epoch: LeaderEpoch,
         linked: &Linked,
+        settled: Option<NextOffset>,
     ) -> PartitionReport {
         let (progress, now) = (&linked.progress, self.site.now());
         let stored_ms = progress.current_at.filter(|_| !progress.may_skip);
@@ -167,13 +178,24 @@ impl Status {
             .committed()
             .filter(|_| linked.topic.phase != Phase::FailingOver);
         let offset = |of: fn(&CopyState) -> i64| committed.as_ref().map_or(-1, |it| of(&it.state));
+        let open = committed
+            .iter()
+            .flat_map(|it| it.state.producers.open_transactions());
+        let open = open.take(OPEN_MAX).map(|(first, id)| OpenTransaction {
+            producer_id: id.0,
+            offset: first.0,
+        });
+        let (unsettled, last_commit) = settled.map_or((None, None), |it| {
+            let mut commits = self.commits();
+            (commits.first_after(it), commits.last())
+        });
         let mut inner = lock(&self.inner);
         let is_recent = |at: Mono| now < at.after_ms(MEMORY_MS);
         inner.expected.retain(|_, (_, at)| is_recent(*at));
         let problem = inner
             .problem
             .as_ref()
-            .filter(|(_, since)| ms_between(*since, now) >= PASSING_MS);
+            .filter(|(_, since)| ms_between(*since, now) >= PASSING_MS && !linked.topic.is_gone);
         let refusal = inner.refusal.as_ref().filter(|(_, at)| is_recent(*at));
         let [problem, refusal] =
             [problem, refusal].map(|it| it.map(|(why, _)| why.into()).unwrap_or_default());
@@ -185,11 +207,18 @@ impl Status {
             end: offset(|it| it.log_end.0),
             stable_end: offset(|it| it.stable_end().0),
             source_end: inner.source_end.map_or(-1, |it| it.0),
-            behind_ms: behind_ms.unwrap_or(-1),
+            behind_ms: if linked.topic.is_gone {
+                0
+            } else {
+                behind_ms.unwrap_or(-1)
+            },
             quiet_ms: ms_between(inner.quiet_since, now),
             has_direct_producers: inner.direct_at.is_some_and(is_recent),
             problem,
             refusal,
+            last_commit: last_commit.unwrap_or(-1),
+            unsettled_ms: unsettled.map_or(-1, |(_, at)| ms_between(at, now)),
+            open: open.collect(),
         }
     }
 }

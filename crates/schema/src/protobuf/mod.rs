@@ -26,10 +26,11 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use prost_reflect::{FileDescriptor, MessageDescriptor};
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor};
 
 pub use built_in::is_built_in;
 pub(crate) use compatibility::compare;
+pub use repairs::{name as field_name, value_name};
 pub use upgrade::upgrade_protobuf;
 
 use self::compile::Compiled;
@@ -37,7 +38,7 @@ use self::positions::Counted;
 use self::print::Style;
 use self::repairs::Repairs;
 use crate::error::quote;
-use crate::{DataError, Import, SchemaError, wire};
+use crate::{DataError, Import, Schema, SchemaError, wire};
 
 pub(crate) struct Protobuf {
     file: FileDescriptor,
@@ -236,6 +237,11 @@ impl Protobuf {
             "{problem} the name {name}; use one of {all}"
         )))
     }
+}
+
+/// Decodes a payload of a Protobuf schema.
+pub fn decode_dynamic(schema: &Schema, payload: &[u8]) -> Result<DynamicMessage, DataError> {
+    schema.protobuf()?.decode(payload)
 }
 
 /// Whether `name` is the message's full name, or its last parts.

@@ -240,12 +240,12 @@ pub(super) fn value_stand_in(name: &str, enum_name: &str) -> String {
 }
 
 /// The name of an enum value in its schema.
-pub(super) fn value_name(value: &EnumValueDescriptor) -> &str {
+pub fn value_name(value: &EnumValueDescriptor) -> &str {
     value.name().split(STAND_IN).next().unwrap_or_default()
 }
 
 /// The name of a field in its schema.
-pub(super) fn name(field: &FieldDescriptor) -> &str {
+pub fn name(field: &FieldDescriptor) -> &str {
     match field.name().ends_with(STAND_IN) {
         true => field.json_name(),
         false => field.name(),
