@@ -10,6 +10,8 @@
 //! | `sink` | that protocol, and when a range ends |
 //! | `range` | the files of a range, their names, and the announcement |
 //! | `folders` | the folder of each record |
+//! | `changes` | the rows for deletes and truncations |
+//! | `sides` | the files with keys and headers |
 //! | `row` | what a file has of each record |
 //! | `format`, `parquet`, `avro` | the content of a file |
 //! | `settings`, `store` | the settings, and the store that they name |
@@ -21,6 +23,9 @@ mod sink;
 
 mod folders;
 mod range;
+
+mod changes;
+mod sides;
 
 mod avro;
 mod format;

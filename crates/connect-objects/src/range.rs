@@ -12,7 +12,9 @@ use connect::{Offset, Position, Result, SinkRecord, TopicPartition};
 use env::Mono;
 use serde::{Deserialize, Serialize};
 
-use crate::format::{Content, Format, Shape};
+use crate::format::{Content, Shape};
+use crate::settings::Options;
+use crate::sides::{Piece, Side};
 
 /// The default of the brokers' `offset.metadata.max.bytes`.
 const ANNOUNCEMENT_BYTES_MAX: usize = 4096;
@@ -30,8 +32,8 @@ pub(crate) struct Range {
     pub records: u64,
     pub bytes: usize,
     salt: u64,
-    /// By the folder, and the fingerprint of the shape.
-    files: BTreeMap<(String, u64), Content>,
+    /// By the folder, the fingerprint of the shapes, and the side.
+    files: BTreeMap<(String, u64, Side), Content>,
 }
 
 /// The metadata of the offset at which an unfinished range starts.
@@ -70,9 +72,38 @@ impl Range {
         self.files.len()
     }
 
-    /// After an error, nothing has changed.
-    pub fn add(&mut self, folder: String, shape: &Shape, record: &SinkRecord) -> Result<()> {
-        match self.files.entry((folder, shape.fingerprint())) {
+    /// Adds a record, whose value has no row without a `shape`. After an error, nothing has changed.
+    pub fn add(
+        &mut self,
+        folder: String,
+        shape: Option<&Shape>,
+        record: &SinkRecord,
+        sides: &[Piece],
+    ) -> Result<()> {
+        let mix = |all: u64, it: &Piece| all.rotate_left(21) ^ it.shape.fingerprint();
+        let fingerprint = sides.iter().fold(shape.map_or(0, Shape::fingerprint), mix);
+        let keys = Vec::from_iter(
+            sides
+                .iter()
+                .map(|it| (folder.clone(), fingerprint, it.side)),
+        );
+        if let Some(shape) = shape {
+            self.add_row((folder, fingerprint, Side::Values), shape, record)?;
+        }
+        for (key, piece) in keys.into_iter().zip(sides) {
+            self.add_row(key, &piece.shape, &piece.record)?;
+        }
+        self.records += 1;
+        Ok(())
+    }
+
+    fn add_row(
+        &mut self,
+        file: (String, u64, Side),
+        shape: &Shape,
+        record: &SinkRecord,
+    ) -> Result<()> {
+        match self.files.entry(file) {
             Entry::Occupied(mut entry) => {
                 let before = entry.get().size();
                 entry.get_mut().add(shape, record)?;
@@ -84,7 +115,6 @@ impl Range {
                 self.bytes += FILE_OVERHEAD_BYTES + entry.insert(content).size();
             }
         }
-        self.records += 1;
         Ok(())
     }
 
@@ -93,7 +123,7 @@ impl Range {
         self,
         at: &TopicPartition,
         end: Offset,
-        format: &Format,
+        options: &Options,
     ) -> (Position, Vec<(String, Content)>) {
         // Spark and Athena skip files whose names start with a dot or an underscore.
         let topic = at
@@ -102,11 +132,13 @@ impl Range {
             .unwrap_or(&at.topic)
             .trim_start_matches(['.', '_']);
         let stem = format!("{topic}+{}+{:020}", at.partition, self.start.0);
-        let named = |((folder, fingerprint), content): ((String, u64), Content)| {
+        let named = |((folder, fingerprint, side), content): ((String, u64, Side), Content)| {
             let slash = if folder.is_empty() { "" } else { "/" };
-            let (token, extension) = (self.salt ^ fingerprint, format.extension());
+            let own = options.sides.iter().find(|(it, _)| *it == side);
+            let extension = own.map_or(&options.format, |(_, it)| it).extension();
+            let (token, infix) = (self.salt ^ fingerprint, side.infix());
             (
-                format!("{folder}{slash}{stem}+{token:016x}.{extension}"),
+                format!("{folder}{slash}{stem}+{token:016x}{infix}.{extension}"),
                 content,
             )
         };

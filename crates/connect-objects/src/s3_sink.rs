@@ -1,4 +1,4 @@
-//! The settings of Confluent's S3 sink. Its files have only the values of records, in its folders.
+//! The settings of Confluent's S3 sink. A file has only the values, the keys or the headers of records.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use crate::avro::Codec;
 use crate::folders::{self, Calendar, Folders, Partitioner, Pattern, TimeSource};
 use crate::format::Format;
 use crate::settings::{self, INTERVAL, INTERVAL_MS_MAX, ON_NULL, OnNull, Options};
+use crate::sides::Side;
 use crate::store::{self, ENDPOINT, LOCATION, REGION};
 
 pub(crate) const BUCKET: &str = "s3.bucket.name";
@@ -19,6 +20,12 @@ const PERIOD: &str = "partition.duration.ms";
 const PATH: &str = "path.format";
 const EXTRACTOR: &str = "timestamp.extractor";
 const RECORD_INTERVAL: &str = "rotate.interval.ms";
+const TOMBSTONES: &str = "tombstone.encoded.partition";
+/// The setting that asks for each side, and that of its format.
+const SIDES: [(Side, &str, &str); 2] = [
+    (Side::Keys, "store.kafka.keys", "keys.format.class"),
+    (Side::Headers, "store.kafka.headers", "headers.format.class"),
+];
 const FORMATS: [&str; 4] = [
     "io.confluent.connect.s3.format.json.JsonFormat",
     "io.confluent.connect.s3.format.avro.AvroFormat",
@@ -32,7 +39,6 @@ const PARTITIONERS: [&str; 5] = [
     "io.confluent.connect.storage.partitioner.DailyPartitioner",
     "io.confluent.connect.storage.partitioner.HourlyPartitioner",
 ];
-const NO_KEY_FILES: &str = "The sink writes no files for keys or headers. ObjectSink puts them into columns, with metadata.fields.";
 
 pub(crate) fn description() -> Description {
     let definition = Definition::new(store::settings())
@@ -67,7 +73,6 @@ pub(crate) fn description() -> Description {
             "Avro files always have the attributes of Connect, and Parquet files none.",
         )
         .harmless(&["filename.offset.zero.pad.width", "file.delim"], "The name of a file is TOPIC+PARTITION+OFFSET+TOKEN, with 20 digits in the offset.")
-        .harmless(&["keys.format.class", "headers.format.class", "tombstone.encoded.partition"], NO_KEY_FILES)
         .harmless(&["report.null.values.to.dlq"], "An ignored tombstone never becomes a dead letter.")
         .harmless(&["s3.object.behavior.on.tagging.error"], "The sink sets no tags.")
         .harmless(&["enable.conditional.writes"], "The token in each name keeps files from replacing each other.")
@@ -109,10 +114,9 @@ fn of_files() -> Vec<Setting> {
         settings::buffer_setting(),
         Setting::string(
             ON_NULL,
-            "Whether a tombstone is skipped, or is a bad record.",
+            "Whether a tombstone is skipped, is a bad record, or has its key written.",
         )
-        .refuses(&["write"], NO_KEY_FILES)
-        .one_of(&["ignore", "fail"])
+        .one_of(&["ignore", "fail", "write"])
         .default("fail"),
         Setting::string(
             "s3.compression.type",
@@ -173,8 +177,30 @@ fn of_files() -> Vec<Setting> {
                 &["BACKWARD", "FORWARD", "FULL"],
                 "Each schema gets its own files, and no record is projected to another schema.",
             ),
-        Setting::boolean("store.kafka.keys", NO_KEY_FILES).refuses(&["true"], NO_KEY_FILES),
-        Setting::boolean("store.kafka.headers", NO_KEY_FILES).refuses(&["true"], NO_KEY_FILES),
+        Setting::boolean(
+            SIDES[0].1,
+            "Whether each file has a second one with the keys of its records.",
+        )
+        .default(false),
+        Setting::string(SIDES[0].2, "The format of those files.")
+            .one_of(&FORMATS)
+            .default(FORMATS[1]),
+        Setting::boolean(
+            SIDES[1].1,
+            "Whether each file has a second one with the headers of its records.",
+        )
+        .default(false),
+        Setting::string(SIDES[1].2, "The format of those files.")
+            .one_of(&FORMATS[..3])
+            .default(FORMATS[1]),
+        Setting::string(
+            TOMBSTONES,
+            "The folder for the keys of tombstones, in that of their topic.",
+        )
+        .check(|it| {
+            env::objects::check_key(it).map_err(|_| "It must be the name of a folder.".to_owned())
+        })
+        .default("tombstone"),
     ]
 }
 
@@ -266,12 +292,27 @@ pub(crate) fn options(settings: &Settings) -> Result<Options, Mistakes> {
         "{}/${{topic}}",
         settings.string("topics.dir").trim_matches('/')
     );
+    let writes_tombstones = settings.string(ON_NULL) == "write";
+    if writes_tombstones && !settings.boolean(SIDES[0].1) {
+        return Err(Mistakes::of(
+            ON_NULL,
+            "A tombstone has only its key, so write needs store.kafka.keys=true.",
+        ));
+    }
+    let sides = SIDES
+        .into_iter()
+        .filter(|(_, is_wanted, _)| settings.boolean(is_wanted));
     Ok(Options {
-        format: format(settings),
+        format: format(settings, FORMAT),
+        sides: sides
+            .map(|(side, _, class)| (side, format(settings, class)))
+            .collect(),
+        marks_truncations: false,
         folders: Folders {
             path: Template::parse(path.trim_start_matches('/'))
                 .map_err(|why| Mistakes::of("topics.dir", why))?,
             partitioner: Some(partitioner(settings)?),
+            tombstones: writes_tombstones.then(|| settings.string(TOMBSTONES).to_owned()),
         },
         metadata: Vec::new(),
         on_null: OnNull::new(settings),
@@ -281,9 +322,9 @@ pub(crate) fn options(settings: &Settings) -> Result<Options, Mistakes> {
     })
 }
 
-fn format(settings: &Settings) -> Format {
+fn format(settings: &Settings, class: &str) -> Format {
     let has_gzip = settings.string("s3.compression.type") == "gzip";
-    match FORMATS.iter().position(|it| *it == settings.string(FORMAT)) {
+    match FORMATS.iter().position(|it| *it == settings.string(class)) {
         Some(0) => Format::Json {
             has_gzip,
             decimals: settings.string("json.decimal.format").to_owned(),

@@ -9,6 +9,7 @@ use crate::folders::Folders;
 use crate::format::Format;
 use crate::row::Metadata;
 use crate::s3_sink;
+use crate::sides::Side;
 
 pub(crate) const INTERVAL_MS_MAX: i64 = 86_400_000;
 pub(crate) const INTERVAL: &str = "rotate.schedule.interval.ms";
@@ -27,9 +28,9 @@ pub(crate) fn definition() -> Definition {
         Setting::list("metadata.fields", "What each row gets beside its value, as kafka_NAME.")
             .one_of(&Metadata::NAMES)
             .default("partition,offset,timestamp,key"),
-        Setting::string(ON_NULL, "Whether a tombstone is skipped, becomes a row, or is a bad record.")
-            .one_of(&["ignore", "write", "fail"])
-            .default("ignore"),
+        Setting::string(ON_NULL, "Whether a tombstone becomes a row with its key and __deleted, becomes a row of nulls, is skipped, or is a bad record.")
+            .one_of(&["mark", "write", "ignore", "fail"])
+            .default("mark"),
         Setting::long(INTERVAL, "The longest time for which a record waits in memory.")
             .range(1, INTERVAL_MS_MAX)
             .default(60_000),
@@ -129,7 +130,10 @@ pub(crate) struct Options {
     pub format: Format,
     pub folders: Folders,
     pub metadata: Vec<Metadata>,
+    /// The formats of the files beside those of the values.
+    pub sides: Vec<(Side, Format)>,
     pub on_null: OnNull,
+    pub marks_truncations: bool,
     pub interval: Duration,
     pub records_max: u64,
     pub bytes_max: usize,
@@ -137,6 +141,7 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy)]
 pub(crate) enum OnNull {
+    Mark,
     Ignore,
     Write,
     Fail,
@@ -145,6 +150,7 @@ pub(crate) enum OnNull {
 impl OnNull {
     pub fn new(settings: &Settings) -> OnNull {
         match settings.string(ON_NULL) {
+            "mark" => OnNull::Mark,
             "ignore" => OnNull::Ignore,
             "write" => OnNull::Write,
             _ => OnNull::Fail,
@@ -163,9 +169,12 @@ impl Options {
                 path: Template::parse(settings.string("path.format"))
                     .expect("the setting was checked"),
                 partitioner: None,
+                tombstones: None,
             },
             metadata: Metadata::chosen(&settings.list("metadata.fields")),
+            sides: Vec::new(),
             on_null: OnNull::new(settings),
+            marks_truncations: true,
             interval: Duration::from_millis(settings.int(INTERVAL) as u64),
             records_max: settings
                 .optional_int("flush.size")

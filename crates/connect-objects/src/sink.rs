@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 
 use connect::{
-    Assignment, Commits, Connector, Context, Delivery, Description, Env, Error, Flush, Mistakes,
-    Offset, Position, Result, Settings, Sink, SinkContext, SinkRecord, Str, TopicPartition,
-    Trouble,
+    Assignment, Commits, Connector, Context, Data, Delivery, Description, Env, Error, Flush, Gap,
+    GapCause, Mistakes, Offset, Position, Result, Settings, Sink, SinkContext, SinkRecord, Str,
+    TopicPartition, Trouble,
 };
 use env::{Clock, Entropy, Spawner};
 use futures_util::{TryStreamExt, stream};
 use rand_core::Rng;
 use types::mutant;
 
+use crate::changes::{self, Changes, Row};
 use crate::format::{Content, Shapes};
 use crate::range::{Announcement, Range};
-use crate::settings::{self, OnNull, Options};
+use crate::settings::{self, Options};
+use crate::sides::Sides;
 use crate::store::Store;
 
 const UPLOADS_AT_ONCE: usize = 8;
@@ -26,7 +28,9 @@ pub struct ObjectSink<E: Env> {
     context: SinkContext<E>,
     options: Options,
     store: Store<E>,
+    changes: Changes,
     shapes: Shapes,
+    sides: Sides,
     salts: Box<dyn Rng + Send>,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The sum over all ranges.
@@ -93,7 +97,12 @@ impl<E: Env> Sink<E> for ObjectSink<E> {
         }
         let options = Options::new(context.settings()).map_err(Error::fatal)?;
         let salts = context.env().entropy().stream("connect-objects", now.0);
+        if options.marks_truncations {
+            assignment.take_truncations();
+        }
         Ok(ObjectSink {
+            changes: Changes::default(),
+            sides: Sides::new(&options.sides),
             shapes: Shapes::new(options.format.clone(), &options.metadata),
             salts: Box::new(salts),
             context,
@@ -122,6 +131,16 @@ impl<E: Env> Sink<E> for ObjectSink<E> {
         self.context.report("buffered_bytes", self.bytes as i64);
         Ok(())
     }
+
+    /// Readers take the row with the highest offset for the newest, so offsets must not come twice.
+    async fn missed(&mut self, gap: &Gap) -> Result<()> {
+        match gap.cause {
+            GapCause::Replaced | GapCause::Rewound => Err(gap.stop(
+                "New files could have lower offsets than older ones, so give the sink a new location. Then",
+            )),
+            _ => gap.stop_at_loss(),
+        }
+    }
 }
 
 impl<E: Env> ObjectSink<E> {
@@ -135,11 +154,7 @@ impl<E: Env> ObjectSink<E> {
         let (at, offset) = (&record.original.at, record.original.offset);
         let partition = self.partition(at);
         let announced_end = partition.range.as_ref().and_then(|it| it.announced_end);
-        // The log has lost its end, and is read again. An announced range cannot be completed any more.
-        let goes_back = Some(offset) < partition.end;
-        if goes_back && announced_end.is_some() {
-            self.bytes -= self.partition(at).range.take().map_or(0, |it| it.bytes);
-        } else if goes_back || announced_end.is_some_and(|end| offset >= end) {
+        if announced_end.is_some_and(|end| offset >= end) {
             self.finish(std::slice::from_ref(at)).await?;
         }
         if self.has_moved_on(&self.partitions[at]) {
@@ -165,17 +180,27 @@ impl<E: Env> ObjectSink<E> {
     }
 
     fn add(&mut self, record: &SinkRecord) -> Result<()> {
-        match self.options.on_null {
-            _ if !record.record.value.value.is_null() => {}
-            OnNull::Write => {}
-            OnNull::Ignore => return Ok(()),
-            OnNull::Fail => {
-                return Err(Error::bad_record(
-                    "it is a tombstone, and behavior.on.null.values is fail",
-                ));
-            }
+        let with_value = |value: Data| {
+            let mut changed = record.clone();
+            changed.record.value = value;
+            changed
+        };
+        if self.options.marks_truncations
+            && let Some(value) = changes::truncation(record)
+        {
+            self.add_row(&with_value(value))?;
         }
-        let shape = self.shapes.of(record)?;
+        match self.changes.row(record, &self.options)? {
+            Row::Skipped => Ok(()),
+            Row::Unchanged => self.add_row(record),
+            Row::Other(value) => self.add_row(&with_value(value)),
+        }
+    }
+
+    fn add_row(&mut self, record: &SinkRecord) -> Result<()> {
+        let has_value = !self.options.folders.is_tombstone(&record.record);
+        let shape = has_value.then(|| self.shapes.of(record)).transpose()?;
+        let sides = self.sides.of(record)?;
         let partition = self
             .partitions
             .get_mut(&record.original.at)
@@ -191,7 +216,7 @@ impl<E: Env> ObjectSink<E> {
         });
         let folder = self.options.folders.of(record, range.opened_ms)?;
         let before = range.bytes;
-        range.add(folder, &shape, record)?;
+        range.add(folder, shape.as_ref(), record, &sides)?;
         self.bytes += range.bytes - before;
         Ok(())
     }
@@ -238,7 +263,7 @@ impl<E: Env> ObjectSink<E> {
             };
             if let Some(range) = range.filter(|it| it.records > 0) {
                 self.bytes -= range.bytes;
-                let (announcement, more) = range.close(at, end, &self.options.format);
+                let (announcement, more) = range.close(at, end, &self.options);
                 more.iter()
                     .for_each(|(key, content)| warn_of_losses(&self.context, at, key, content));
                 announcements.push((at.clone(), announcement));

@@ -41,6 +41,9 @@ const WRONG_KEY: [&str; 3] = [
     "AuthenticationFailed",
 ];
 
+/// Google asks an upload for this permission only if the object exists.
+const GOOGLE_REPLACEMENT: &str = "storage.objects.delete";
+
 const TIMEOUT: Duration = Duration::from_secs(20);
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// An upload gets a further second for each such part.
@@ -210,10 +213,13 @@ impl<E: Env> Store<E> {
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<()> {
         let timeout = TIMEOUT + Duration::from_secs((bytes.len() / BYTES_PER_SECOND_MIN) as u64);
         let store = self.within(timeout, vec![Duration::from_millis(200)]);
-        store
-            .put(key, bytes)
-            .await
-            .map_err(|error| failure(&error).context(format_args!("cannot upload {key}")))
+        match store.put(key, bytes).await {
+            // An earlier try has stored the file. Its name is that of no other content.
+            Err(error) if error.message.contains(GOOGLE_REPLACEMENT) => Ok(()),
+            other => {
+                other.map_err(|error| failure(&error).context(format_args!("cannot upload {key}")))
+            }
+        }
     }
 
     /// It is also false if the credentials may only write.

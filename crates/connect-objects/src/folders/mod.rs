@@ -19,6 +19,8 @@ pub(crate) struct Folders {
     pub path: Template,
     /// It adds the folders below `path`.
     pub partitioner: Option<Partitioner>,
+    /// The folder that takes its place for tombstones, which then have only files for their keys and headers.
+    pub tombstones: Option<String>,
 }
 
 /// The partitioners of Confluent's S3 sink.
@@ -36,6 +38,11 @@ pub(crate) enum TimeSource {
 }
 
 impl Folders {
+    /// Whether the record goes to the folder for tombstones.
+    pub fn is_tombstone(&self, record: &Record) -> bool {
+        self.tombstones.is_some() && record.value.value.is_null()
+    }
+
     /// `opened_ms` is the time at which the record's range was opened.
     pub fn of(
         &self,
@@ -51,6 +58,9 @@ impl Folders {
         let mut folder = filled.map_err(|why| why.context("path.format"))?;
         match &self.partitioner {
             None => {}
+            Some(_) if self.is_tombstone(record) => {
+                folder.extend(["/", self.tombstones.as_deref().unwrap_or_default()])
+            }
             Some(Partitioner::Partition) => {
                 folder += &format!("/partition={}", original.at.partition)
             }

@@ -154,3 +154,41 @@ fn each_json_line_is_an_object() {
     );
     assert!(rig.rejections[0].starts_with("4: the value has a field kafka_key;"));
 }
+
+#[test]
+fn a_tombstone_and_a_lost_value_leave_a_trace_and_a_placeholder_is_refused() {
+    let key = Schema::structure([("id", Schema::of(Type::Int32))]).build();
+    let numbers = Schema::optional(Type::Array(Schema::optional(Type::Int32)));
+    let schema = Schema::structure([("id", Schema::of(Type::Int32)), ("numbers", numbers)]).build();
+    let record = |numbers| {
+        Record::new(
+            "orders",
+            Data::new(&schema, row(&schema, [1.into(), numbers])),
+        )
+    };
+    let placeholder = "__debezium_unavailable_value"
+        .bytes()
+        .map(|it| i32::from(it).into());
+    let records = [
+        record(Value::Null)
+            .with_header("__ottla.texts", Data::schemaless(r#"{"numbers":"{{1}}"}"#)),
+        record(Value::array(placeholder)),
+        Record::new("orders", Data::default()).with_key(Data::new(&key, row(&key, [1.into()]))),
+        Record::new("orders", Data::default()).with_key(Data::schemaless("plain")),
+    ];
+    let mut rig = Rig::new();
+    rig.run(&[ONLY_OFFSET], (0..).zip(records));
+    let mut found = Vec::from_iter(rig.files().iter().flat_map(rows));
+    found.sort();
+    assert_eq!(
+        found,
+        [
+            r#"{id: 1, __deleted: "true", kafka_offset: 2}"#,
+            r#"{id: 1, numbers: null, __texts: "{"numbers":"{{1}}"}", kafka_offset: 0}"#,
+            r#"{kafka_key: "plain", __deleted: "true", kafka_offset: 3}"#,
+        ]
+    );
+    assert!(
+        rig.rejections[0].starts_with("1: the update lacks the unchanged large value of numbers")
+    );
+}

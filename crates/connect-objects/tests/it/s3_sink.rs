@@ -106,3 +106,42 @@ fn a_repeated_range_keeps_the_folder_of_its_first_clock() {
         second.keys().contains(&first.keys()[0]) && folders.len() == 2 && folders[0] != folders[1]
     );
 }
+
+#[test]
+fn keys_and_headers_get_files_with_the_rows_of_their_values() {
+    let json = "io.confluent.connect.s3.format.json.JsonFormat";
+    let settings = [
+        ("format.class", json),
+        ("flush.size", "9"),
+        ("store.kafka.keys", "true"),
+        ("keys.format.class", json),
+        ("store.kafka.headers", "true"),
+        ("headers.format.class", json),
+        ("behavior.on.null.values", "write"),
+    ];
+    let record = |key, value| Record::new("orders", value).with_key(Data::schemaless(key));
+    let records = [
+        record(Some("a"), Data::schemaless(1)).with_header("h", Data::schemaless("x")),
+        record(None, Data::schemaless(2)),
+        record(Some("c"), Data::default()),
+    ];
+    let mut rig = Rig::new();
+    rig.run(&settings, (0..).zip(records));
+    let file = |(key, content): (String, connect::Bytes)| {
+        let (folder, kind) = (
+            key.split('/').nth(2).unwrap(),
+            key.split_once('.').unwrap().1,
+        );
+        format!("{folder} {kind} {}", str::from_utf8(&content).unwrap())
+    };
+    assert_eq!(
+        String::from_iter(rig.bucket.objects().into_iter().map(file)),
+        r#"partition=2 headers.json [{"key":"h","value":"x"}]
+partition=2 json 1
+partition=2 keys.json "a"
+tombstone headers.json []
+tombstone keys.json "c"
+"#
+    );
+    assert!(rig.rejections[0].starts_with("1: it has no key"));
+}

@@ -1,8 +1,8 @@
 //! Turns records into requests. A value from a record can change neither the host, nor the structure of the
 //! path, the query or the headers.
 
-use connect::data::write_json;
-use connect::{Bytes, Error, Result, SinkRecord, Value};
+use connect::data::{SchemaCache, write_json};
+use connect::{Bytes, Error, EventKind, Result, SinkRecord, Value};
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_encode};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, Url};
@@ -42,7 +42,18 @@ pub(super) struct Request {
 impl Item {
     /// `None` for a tombstone that is skipped.
     pub fn new(record: &SinkRecord, options: &Options) -> Result<Option<Item>> {
-        let (method, content) = match (&record.record.value.value, options.on_null) {
+        record.check_whole()?;
+        let extended = record.with_texts(&mut SchemaCache::new(1));
+        let value = &extended.as_ref().unwrap_or(&record.record.value).value;
+        let (method, content) = match (value, options.on_null) {
+            (Value::Null, OnNull::Undecided) if record.event.kind == EventKind::Echo => {
+                return Ok(None);
+            }
+            (Value::Null, OnNull::Undecided) => {
+                return Err(Error::bad_record(
+                    "it is a tombstone, which deletes its key. Set behavior.on.null.values to delete to send DELETE, or to ignore",
+                ));
+            }
             (Value::Null, OnNull::Ignore) => return Ok(None),
             (Value::Null, OnNull::Fail) => {
                 return Err(Error::bad_record(

@@ -40,9 +40,8 @@ pub(super) fn definition() -> Definition {
         Setting::password(PASSWORD, "The password of that user."),
         Setting::string(AUTHORITIES, "A PEM file with the authorities to trust. The default is those of the machine.")
             .certificate_file(),
-        Setting::string(ON_NULL, "Whether a tombstone is skipped, becomes a DELETE, or is a bad record.")
-            .one_of(&["ignore", "delete", "fail"])
-            .default("ignore"),
+        Setting::string(ON_NULL, "Whether a tombstone is skipped, becomes a DELETE, or is a bad record. Without this setting, it is skipped only behind a delete event.")
+            .one_of(&["ignore", "delete", "fail"]),
         Setting::int(BATCH_RECORDS, "The most records in a request. Above 1, each body is a batch.")
             .range(1, 1_000_000)
             .default(1),
@@ -119,6 +118,7 @@ pub(super) struct Options {
 
 #[derive(Clone, Copy)]
 pub(super) enum OnNull {
+    Undecided,
     Ignore,
     Delete,
     Fail,
@@ -172,9 +172,10 @@ impl Options {
             url: Template::parse(settings.string(URL)).expect(CHECKED),
             method: settings.string("request.method").parse().expect(CHECKED),
             headers,
-            on_null: match settings.string(ON_NULL) {
-                "ignore" => OnNull::Ignore,
-                "delete" => OnNull::Delete,
+            on_null: match settings.optional(ON_NULL) {
+                None => OnNull::Undecided,
+                Some("ignore") => OnNull::Ignore,
+                Some("delete") => OnNull::Delete,
                 _ => OnNull::Fail,
             },
             framing: match settings.string("batch.format") {
