@@ -55,6 +55,18 @@ def values_stay_data_in_urls_and_headers(broker: Broker, worker: Worker) -> None
     assert broker.lines("connect-data-dead-letters", r"%k\n") == [".."]
 
 
+def a_tombstone_needs_a_decision(broker: Broker, worker: Worker) -> None:
+    """The one behind a delete event says nothing new."""
+    fill(broker, "undecided", ['a {"op":"d","before":{},"after":null,"source":{}}', "a ", "b "], "-f", r"%k %v\n", "--tombstone")
+    with Server() as server:
+        config = sink("undecided", server.url + "/${key}", **{"errors.tolerance": "none"})
+        worker.put("undecided", config)
+        trace = worker.wait("undecided", "FAILED")[0]["trace"]
+        assert "offset 2" in trace and "behavior.on.null.values" in trace, trace
+        worker.put("undecided", config | {"behavior.on.null.values": "delete"})
+        until("the delete", lambda: [(it.method, it.path) for it in server.requests] == [("POST", "/a"), ("DELETE", "/b")])
+
+
 def only_the_bad_records_of_a_batch_become_dead_letters(broker: Broker, worker: Worker) -> None:
     fill(broker, "batch", [f"{it % 7} {it}" for it in range(300)], "-f", r"%k %v\n", partitions=3)
     with Server(lambda it: 422 if {13, 200} & set(json.loads(it.body)) else 204) as server:

@@ -5,6 +5,7 @@ import subprocess
 from typing import Any
 
 from database import PASSWORD, Postgres
+from positions import continue_at
 from support import Broker, Worker, until
 
 DEBEZIUM, CONFLUENT = "io.debezium.connector.jdbc.JdbcSinkConnector", "io.confluent.connect.jdbc.JdbcSinkConnector"
@@ -61,6 +62,9 @@ class Copy:
         status, response = self.worker.call(method, f"/connectors/{self.name}{path}", body)
         assert status < 300, response
 
+    def continue_at(self, offset: int) -> None:
+        continue_at(self.worker, self.name, offset)
+
 
 def columns_types_and_keys_are_followed(server: Postgres, broker: Broker, worker: Worker) -> None:
     """All records are in one poll, so each change of the table comes between rows that wait."""
@@ -102,9 +106,6 @@ def a_truncation_is_followed_skipped_or_refused(server: Postgres, broker: Broker
     records = [({"id": 1}, event("c", {"id": 1})), (None, event("t")), ({"id": 2}, event("c", {"id": 2}))]
     copy.send(*records)
     copy.start()
-    assert copy.says("truncate.enabled")["state"] == "FAILED"
-    copy.has("1")
-    copy.start(**{"truncate.enabled": "true"})
     copy.has("2")
     copy.start(**{"truncate.enabled": "false"})
     worker.wait("prices")
@@ -114,7 +115,7 @@ def a_truncation_is_followed_skipped_or_refused(server: Postgres, broker: Broker
 
     divided = Copy(server, broker, worker, "divided", partitions=2)
     divided.send(*records)
-    divided.start(**{"truncate.enabled": "true"})
+    divided.start()
     divided.says("several partitions")
 
 
@@ -123,7 +124,7 @@ def rows_without_a_key_are_found_by_their_values(server: Postgres, broker: Broke
     twin, other = {"n": 1, "position": ({"type": "string"}, None)}, {"n": 2, "position": "x"}
     events = [*[event("c", twin)] * 4, event("d", twin), event("u", other) | {"before": twin}, event("d", twin), event("d", other | {"n": 3})]
     copy.send(*[(None, it) for it in events])
-    copy.start()
+    copy.start(**{"errors.tolerance": "all"})
     copy.has("1|", "2|x")
     copy.says("no equal row")
 
@@ -150,7 +151,8 @@ def an_offset_belongs_to_one_topic(server: Postgres, broker: Broker, worker: Wor
     copy.send(*[({"id": it}, {"id": it}) for it in (6, 7, 8)])
     broker.run("topic", "trim", "visits", "--before", 5, "--yes")
     copy.call("PUT", "/resume")
-    copy.says("from 3 to 4 were deleted")
+    assert copy.says("from 3 to 4 were deleted")["state"] == "FAILED"
+    copy.continue_at(5)
     copy.has("2", "3", "4", "5", "8")
 
 
@@ -173,14 +175,28 @@ def a_missing_privilege_and_a_lock_are_named(server: Postgres, broker: Broker, w
     until("the stall to end", lambda: "trace" not in worker.tasks("locked")[0])
 
 
-def a_row_without_its_large_value_gets_a_warning(server: Postgres, broker: Broker, worker: Worker) -> None:
-    copy = Copy(server, broker, worker, "pages")
-    copy.send(({"id": 1}, event("u", {"id": 1, "body": "__debezium_unavailable_value"})))
+def an_update_without_its_large_value_needs_the_stored_row(server: Postgres, broker: Broker, worker: Worker) -> None:
+    copy, lacking = Copy(server, broker, worker, "pages"), {"n": 2, "body": "__debezium_unavailable_value"}
+    copy.send(({"id": 1}, event("c", {"id": 1, "n": 1, "body": "text"})))
     copy.start()
-    copy.says("unchanged large values")
-    copy.send(({"id": 1}, event("r", {"id": 1, "body": "text"})))
-    copy.has("1|text")
-    until("the warning to end", lambda: "trace" not in worker.tasks("pages")[0])
+    copy.has("1|1|text")
+    copy.send(({"id": 1}, event("u", {"id": 1} | lacking)))
+    copy.has("1|2|text")
+    copy.send(({"id": 2}, event("u", {"id": 2} | lacking)))
+    assert copy.says("unchanged large values")["state"] == "FAILED"
+    copy.has("1|2|text")
+
+
+def an_instant_is_shown_in_the_chosen_zone(server: Postgres, broker: Broker, worker: Worker) -> None:
+    copy, noon = Copy(server, broker, worker, "zones"), ({"type": "int64", "name": "org.apache.kafka.connect.data.Timestamp"}, 43_200_000)
+    copy.send((None, {"plain": noon, "zoned": noon}))
+    for number, (zone, shown) in enumerate([("America/New_York", "07:00"), ("+05:30", "17:30"), ("GMT-8", "04:00")]):
+        server.sql("zones", f"CREATE TABLE t{number} (plain timestamp, zoned timestamptz)")
+        config = {"connector.class": CONFLUENT, "topics": "zones", "table.name.format": f"t{number}", "db.timezone": zone, **server.login("zones")}
+        worker.put(f"zones-{number}", config)
+        copy.has(f"1970-01-01 {shown}:00|1970-01-01 12:00:00+00", select=f"TABLE t{number}")
+    status, body = worker.call("PUT", "/connectors/zones/config", config | {"db.timezone": "Europe/Atlantis"})
+    assert status == 400 and "db.timezone" in body["message"], body
 
 
 def the_warning_of_a_loss_outlasts_a_kill(server: Postgres, broker: Broker, _: Worker) -> None:
@@ -224,7 +240,7 @@ def the_files_of_the_jdbc_sinks_work_with_their_defaults(server: Postgres, broke
     assert "authentication failed" in values["connection.url"]["errors"][0] and "wrong-secret" not in json.dumps(body), body
     assert "no effect" in values["max.retries"]["warnings"][0]
     status, body = worker.call("PUT", "/connectors/hidden/config", hidden | {"connection.url": f"{url}?user=cdc&sslrootcert={broker.folder.parent}/other.pem"})
-    assert status == 400 and "--allow-path" in body["message"], body
+    assert status == 400 and "--allow-secrets" in body["message"], body
 
 
 STORIES = [
@@ -235,5 +251,10 @@ STORIES = [
     an_offset_belongs_to_one_topic,
     the_files_of_the_jdbc_sinks_work_with_their_defaults,
 ]
-# These wait until a status changes by the clock.
-SLOW_STORIES = [a_missing_privilege_and_a_lock_are_named, a_row_without_its_large_value_gets_a_warning, the_warning_of_a_loss_outlasts_a_kill]
+# The sample leaves these out. Some wait until a status changes by the clock.
+SLOW_STORIES = [
+    a_missing_privilege_and_a_lock_are_named,
+    an_update_without_its_large_value_needs_the_stored_row,
+    an_instant_is_shown_in_the_chosen_zone,
+    the_warning_of_a_loss_outlasts_a_kill,
+]

@@ -10,9 +10,11 @@ import sys
 from functools import partial
 
 import avro
+import copies
 import guide
 import http_sink
 import object_sink
+import positions
 import postgres_sink
 import values
 from database import Postgres
@@ -37,6 +39,8 @@ def main() -> int:
             http_sink.only_the_bad_records_of_a_batch_become_dead_letters,
             http_sink.a_redirect_or_a_refused_login_fails_the_task,
             http_sink.a_target_that_is_down_gets_each_record_later,
+            *positions.STORIES,
+            *([] if is_sample else [*positions.SLOW_STORIES, http_sink.a_tombstone_needs_a_decision]),
         ]
         faults = [
             object_sink.a_full_disk_is_tried_again_and_keeps_no_remains,
@@ -45,7 +49,8 @@ def main() -> int:
         ]
         tests = [partial(it, broker, worker) for it in with_worker]
         tests.append(partial(avro.avro_is_written_and_read_with_the_registry, broker, worker, registry))
-        tests += [partial(it, server, broker, worker) for it in postgres_sink.STORIES + ([] if is_sample else postgres_sink.SLOW_STORIES)]
+        for module in postgres_sink, copies:
+            tests += [partial(it, server, broker, worker) for it in module.STORIES + ([] if is_sample else module.SLOW_STORIES)]
         tests.append(partial(values.every_value_arrives, broker, worker, registry, is_sample=is_sample))
         tests += [partial(it, broker) for it in [guide.the_guide_leads_from_a_table_to_parquet_files, *([] if is_sample else faults)]]
         for test in [it for it in tests if all(word in it.func.__name__ for word in words)]:
