@@ -7,21 +7,27 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connect::{Batch, Bytes, Env, Result};
+use env::Mono;
 
 use super::events::{self, Events, Provenance};
 use super::keys::{self, Shifts};
+use super::large::{Lookup, Partial};
+use super::ledger::Want;
 use super::markers::Tally;
-use super::offset::{Position, Repeat};
+use super::offset::Position;
+use super::repeat::Route;
 use super::table::Table;
 use super::visibility::Visibility;
 use super::watch::Watch;
 use super::{Task, catalog, drift, history, repeat, signal};
-use crate::pgoutput::{self, Lsn, Malformed, Message, Relation};
+use crate::pgoutput::{self, Lsn, Malformed, Message, Old};
 use crate::wire::Connection;
 
 /// How often, and with which pause, the source looks whether a transaction of the stream is visible.
 const LOOKS_MAX: u32 = 100;
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// How long the large values of a table are left to a snapshot after they could not be read.
+const BLOCKED_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct Changes {
     pub catalog: Connection,
@@ -32,6 +38,8 @@ pub(super) struct Changes {
     pub expected: Option<(Lsn, i64)>,
     pub transaction: Option<Transaction>,
     tables: BTreeMap<u32, Described>,
+    /// Until when the large values of a table are not read.
+    blocked: BTreeMap<u32, Mono>,
 }
 
 pub(super) struct Transaction {
@@ -49,18 +57,20 @@ enum Described {
     Defined {
         table: Option<Box<Table>>,
         has_signals: bool,
+        /// The message that has described it, if it is partitioned.
+        root: Option<Bytes>,
     },
 }
 
-/// What becomes of a change.
-#[derive(PartialEq)]
-enum Route {
-    Emit,
-    /// It was deferred, and is emitted outside its transaction.
-    Replay,
-    /// Its events are in the topics. They only count for its transaction.
-    Count,
-    Skip,
+/// The event of a change that lacks large values.
+enum Outcome<'a> {
+    /// It has placeholders.
+    AsItIs,
+    /// This message has the values.
+    Whole(Bytes),
+    /// Only the old key gets an event. A later change or a snapshot has the row.
+    Removal(Old<'a>),
+    Nothing,
 }
 
 impl Changes {
@@ -72,6 +82,7 @@ impl Changes {
             expected: None,
             transaction: None,
             tables: BTreeMap::new(),
+            blocked: BTreeMap::new(),
         }
     }
 
@@ -87,7 +98,8 @@ impl Changes {
         Ok(())
     }
 
-    /// Adds the events of the message in `frame` to `batch`, and moves the offset behind them.
+    /// Adds the events of the message in `frame` to `batch`, and moves the offset behind them. Returns the bytes
+    /// that it has read from a table.
     pub async fn apply<E: Env>(
         &mut self,
         task: &mut Task<E>,
@@ -95,7 +107,7 @@ impl Changes {
         lsn: Lsn,
         now_us: i64,
         batch: &mut Batch,
-    ) -> Result<()> {
+    ) -> Result<usize> {
         let message = pgoutput::decode(frame)?;
         let oids = match (&message, &mut self.transaction) {
             (Message::Relation(relation), _) => {
@@ -103,9 +115,9 @@ impl Changes {
                     relation.oid,
                     Described::Announced(Bytes::copy_from_slice(frame)),
                 );
-                return Ok(());
+                return Ok(0);
             }
-            (Message::Type { .. }, _) => return Ok(()),
+            (Message::Type { .. }, _) => return Ok(0),
             (
                 &Message::Begin {
                     commit_lsn,
@@ -121,11 +133,11 @@ impl Changes {
                     xid: xid.into(),
                     origin: None,
                 };
-                return self.begin(task, provenance);
+                return self.begin(task, provenance).map(|()| 0);
             }
             (&Message::Origin { lsn, name }, Some(transaction)) => {
                 transaction.provenance.origin = Some((name.into(), lsn));
-                return Ok(());
+                return Ok(0);
             }
             (&Message::Commit { end_lsn, .. }, Some(transaction)) => {
                 if end_lsn > task.offset.position.0 {
@@ -133,8 +145,9 @@ impl Changes {
                     transaction.shifts.repair(&mut task.ledger);
                 }
                 self.transaction = None;
+                task.offset.quiet_from = task.offset.quiet_from.max(Some(end_lsn));
                 advance(task, (end_lsn, 0));
-                return Ok(());
+                return Ok(0);
             }
             (
                 Message::Insert { table, .. }
@@ -154,55 +167,78 @@ impl Changes {
             (transaction.provenance.commit_lsn, transaction.index),
             transaction.provenance.xid as u32,
         );
+        while let Some(oid) = self.watch.renamed_roots.pop() {
+            if let Some(Described::Defined {
+                root: Some(bytes), ..
+            }) = self.tables.get(&oid)
+            {
+                self.tables.insert(oid, Described::Announced(bytes.clone()));
+            }
+        }
+        let (is_new, mut read_bytes) = (position > task.offset.position, 0);
         for &oid in oids {
             if let Described::Announced(bytes) = self.tables.get(&oid).ok_or(Malformed)? {
                 let bytes = bytes.clone();
-                let Message::Relation(relation) = pgoutput::decode(&bytes)? else {
-                    return Err(Malformed.into());
-                };
-                let defined =
-                    Box::pin(self.define(task, &relation, xid, position > task.offset.position))
-                        .await?;
+                let defined = Box::pin(self.define(task, bytes, xid, is_new)).await?;
                 self.tables.insert(oid, defined);
             }
-            let Some(Described::Defined { table, has_signals }) = self.tables.get(&oid) else {
+            let Some(Described::Defined {
+                table, has_signals, ..
+            }) = self.tables.get(&oid)
+            else {
                 continue;
             };
-            let lacks_values = table
-                .as_ref()
-                .is_some_and(|it| keys::lacks_values(it, &message));
-            if let (true, Message::Insert { new, .. }) =
-                (*has_signals && position > task.offset.position, &message)
-            {
+            let partial = table.as_ref().and_then(|it| Partial::of(it, &message));
+            if let (true, Message::Insert { new, .. }) = (*has_signals && is_new, &message) {
                 Box::pin(self.catch_up(task, xid)).await?;
                 signal::receive(task, new);
             }
-            let route = route(task, oid, position, xid);
-            let mut completed = None;
-            if lacks_values && matches!(route, Route::Emit | Route::Replay) {
-                completed = Box::pin(self.complete(task, oid, &message, xid)).await?;
+            let route = repeat::route(&mut task.offset, task.ledger.get(oid), position, xid);
+            let mut outcome = Outcome::AsItIs;
+            if let (Some(partial), Route::Emit | Route::Replay) = (partial, route) {
+                outcome = Box::pin(self.complete(task, oid, &partial, xid)).await?;
             }
-            match &completed {
-                Some(frame) => self.emit(
+            match outcome {
+                Outcome::AsItIs => self.emit(task, oid, &message, frame, route, now_us, batch)?,
+                Outcome::Whole(frame) => {
+                    read_bytes += frame.len();
+                    self.emit(
+                        task,
+                        oid,
+                        &pgoutput::decode(&frame)?,
+                        &frame,
+                        route,
+                        now_us,
+                        batch,
+                    )?
+                }
+                Outcome::Removal(old) => self.emit(
                     task,
                     oid,
-                    &pgoutput::decode(frame)?,
+                    &Message::Delete { table: oid, old },
                     frame,
                     route,
                     now_us,
                     batch,
                 )?,
-                None => self.emit(task, oid, &message, frame, route, now_us, batch)?,
+                Outcome::Nothing => {}
             }
         }
         advance(task, position);
-        Ok(())
+        Ok(read_bytes)
     }
 
     fn begin<E: Env>(&mut self, task: &mut Task<E>, provenance: Provenance) -> Result<()> {
         let commit = (provenance.commit_lsn, provenance.time_us);
         if self.expected.is_some_and(|(lsn, _)| commit.0 >= lsn) {
             self.verify(task, Some(commit))?;
+        }
+        if task.offset.has_skipped(commit.0) {
+            let why = format!(
+                "the server's WAL has a transaction at {} that was not there when the connector passed it",
+                commit.0
+            );
+            return Err(history::distrust(&mut task.offset, why));
         }
         task.offset.last_commit = task.offset.last_commit.max(Some(commit));
         self.unseen.push(provenance.xid as u32);
@@ -236,10 +272,24 @@ impl Changes {
     async fn define<E: Env>(
         &mut self,
         task: &mut Task<E>,
-        relation: &Relation<'_>,
+        bytes: Bytes,
         xid: u32,
         is_new: bool,
     ) -> Result<Described> {
+        let Message::Relation(mut relation) = pgoutput::decode(&bytes)? else {
+            return Err(Malformed.into());
+        };
+        // The server would describe a partitioned table with its old name for ever.
+        let place = self
+            .watch
+            .places
+            .get(&relation.oid)
+            .filter(|it| it.is_partitioned)
+            .cloned();
+        if let Some(place) = &place {
+            (relation.schema, relation.name) = (&place.schema, &place.name);
+        }
+        let relation = &relation;
         let (oid, is_read) = (
             relation.oid,
             task.options.reads(relation.schema, relation.name),
@@ -275,14 +325,27 @@ impl Changes {
                 // With the whole row as its identity, the key is that of the present, which can be newer than the survey.
                 self.catch_up(task, xid).await?;
                 if relation.replica_identity != b'f' || definition.key.is_empty() {
-                    task.ledger
-                        .edit(oid, |it| it.expect_surplus(drift::KEY_CHANGED));
+                    task.ledger.edit(oid, |it| {
+                        it.expect_surplus(&task.options, drift::KEY_CHANGED)
+                    });
                 }
             }
-            table = Some(Box::new(Table::new(definition, &task.options)));
+            let known = task.ledger.get(oid).map_or(&[][..], |it| &it.key_form);
+            table = Some(Box::new(Table::new(definition, &task.options, known)));
         }
         let has_signals = task.options.has_signals_in(relation.schema, relation.name);
-        Ok(Described::Defined { table, has_signals })
+        // A survey during this call can have found the table.
+        let is_root = self
+            .watch
+            .places
+            .get(&oid)
+            .is_some_and(|it| it.is_partitioned);
+        let root = is_root.then(|| bytes.clone());
+        Ok(Described::Defined {
+            table,
+            has_signals,
+            root,
+        })
     }
 
     /// Makes the ledger at least as new as a transaction.
@@ -313,38 +376,55 @@ impl Changes {
         Ok(false)
     }
 
-    /// The message of a changed key with the TOAST values that it lacks.
-    async fn complete<E: Env>(
+    /// Reads the large values that a change lacks, or leaves its row to a snapshot.
+    async fn complete<'a, E: Env>(
         &mut self,
         task: &mut Task<E>,
         oid: u32,
-        message: &Message<'_>,
+        partial: &Partial<'_, 'a>,
         xid: u32,
-    ) -> Result<Option<Bytes>> {
-        let wanted = task.ledger.get(oid).and_then(|it| it.wanted.as_ref());
-        if wanted.is_some_and(|it| it.condition.is_none()) {
-            return Ok(None);
+    ) -> Result<Outcome<'a>> {
+        let (Some(table), Some(entry)) = (defined(&self.tables, oid), task.ledger.get(oid)) else {
+            return Ok(Outcome::AsItIs);
+        };
+        // A placeholder is of use only to a copy that has the row.
+        let is_needed =
+            task.options.reads_large_values || partial.is_new_row(table) || entry.awaits_all_rows();
+        if !is_needed || task.options.skips(partial.operation()) {
+            return Ok(Outcome::AsItIs);
         }
-        let is_visible = self.await_visible(task, xid).await?;
-        let Some(Described::Defined {
-            table: Some(table), ..
-        }) = self.tables.get(&oid)
-        else {
-            return Ok(None);
+        let is_blocked = self.blocked.get(&oid).is_some_and(|it| task.now() < *it);
+        let is_visible = !is_blocked && self.await_visible(task, xid).await?;
+        let table = defined(&self.tables, oid).expect("it was there above");
+        let lookup = match self.watch.places.get(&oid) {
+            None if entry.is_gone && !entry.is_early => Lookup::Gone,
+            Some(place) if is_visible => partial.complete(&mut self.catalog, table, place).await?,
+            _ => Lookup::Blocked,
         };
-        let found = if is_visible {
-            keys::complete(&mut self.catalog, table, message).await?
-        } else {
-            Err(())
-        };
-        Ok(found.unwrap_or_else(|()| {
-            let cause = "The key of a row has changed, and the source could not read its large values again. \
-                REPLICA IDENTITY FULL avoids that.";
-            if task.ledger.get(oid).is_some_and(|it| !it.is_gone) {
-                task.ledger.edit(oid, |it| it.repair(&task.options, cause, None));
+        let cause = "The source could not read the large values that an update has left unchanged. REPLICA IDENTITY FULL avoids that.";
+        let may_repeat = task.options.snapshots.repeats && task.options.copies(&entry.name);
+        let condition = partial.condition(table);
+        let want = match lookup {
+            Lookup::Found(frame) => return Ok(Outcome::Whole(frame)),
+            Lookup::Gone => None,
+            _ if entry.is_gone => None,
+            Lookup::Blocked if condition.is_some() => Some(Want::ordered(cause, condition)),
+            _ if may_repeat => Some(Want::needed(cause, None)),
+            _ => {
+                task.ledger.edit(oid, |it| it.miss(cause));
+                return Ok(Outcome::AsItIs);
             }
-            None
-        }))
+        };
+        if let Some(want) = want {
+            task.ledger.edit(oid, |it| it.want(want));
+            if !is_blocked {
+                self.blocked.insert(oid, task.now().after(BLOCKED_PAUSE));
+            }
+        }
+        Ok(partial
+            .moved_row(table)
+            .cloned()
+            .map_or(Outcome::Nothing, Outcome::Removal))
     }
 
     fn emit<E: Env>(
@@ -359,7 +439,9 @@ impl Changes {
     ) -> Result<(), Malformed> {
         let (
             Some(Described::Defined {
-                table: Some(table), ..
+                table: Some(table),
+                root,
+                ..
             }),
             Some(transaction),
         ) = (self.tables.get_mut(&oid), &mut self.transaction)
@@ -367,12 +449,20 @@ impl Changes {
             return Ok(());
         };
         let (options, ledger) = (&task.options, &mut task.ledger);
-        let (operation, old, new) = match message {
+        let (operation, mut old, new) = match message {
             Message::Insert { new, .. } => ("c", None, Some(new)),
             Message::Update { old, new, .. } => ("u", old.as_ref(), Some(new)),
             Message::Delete { old, .. } => ("d", Some(old), None),
             _ => ("t", None, None),
         };
+        if root.is_some() && old.take_if(|it| keys::lacks_key(table, it)).is_some() && new.is_none()
+        {
+            if matches!(route, Route::Emit | Route::Replay) && !options.skips("d") {
+                let cause = "A row was deleted in a partition whose replica identity lacks its key, and the topic keeps that row.";
+                ledger.edit(oid, |it| it.expect_surplus(options, cause));
+            }
+            return Ok(());
+        }
         match old {
             Some(old) if old.is_whole => table.admit(&old.tuple, options)?,
             Some(old) => table.check_width(&old.tuple)?,
@@ -409,9 +499,11 @@ impl Changes {
             }
             return Ok(());
         }
-        if matches!(operation, "u" | "d") && !table.has_old_keys {
-            table.has_old_keys = true;
-            ledger.edit(oid, |it| it.expect_surplus("Its old rows lack columns of its key, so updates and deletes can miss their rows. It needs REPLICA IDENTITY FULL."));
+        if matches!(operation, "u" | "d")
+            && !table.has_old_keys
+            && ledger.get(oid).is_some_and(|it| it.surplus.is_empty())
+        {
+            ledger.edit(oid, |it| it.doubt("Its old rows lack columns of its key, so updates and deletes can miss their rows. It needs REPLICA IDENTITY FULL."));
         }
         let source = &events::source(options, table, &transaction.provenance, "false");
         let batch = if route == Route::Count {
@@ -428,6 +520,7 @@ impl Changes {
             now_us,
             frame,
             batch,
+            beginning: &mut None,
         };
         match (operation, old, new) {
             ("c", _, Some(new)) => events.add("c", new),
@@ -439,38 +532,16 @@ impl Changes {
     }
 }
 
-/// Decides about a change, and notes the first that is deferred.
-fn route<E: Env>(task: &mut Task<E>, oid: u32, position: Position, xid: u32) -> Route {
-    let is_new = position > task.offset.position;
-    let Some(entry) = task.ledger.get(oid).filter(|it| !it.has_in_snapshot(xid)) else {
-        return Route::Skip;
-    };
-    match task
-        .offset
-        .repeat
-        .as_mut()
-        .filter(|_| entry.copying.is_some())
-    {
-        Some(Repeat {
-            progress: Some(_),
-            deferred,
-        }) if is_new => {
-            deferred.get_or_insert((position.0, position.1 - 1));
-            Route::Skip
-        }
-        Some(Repeat {
-            progress,
-            deferred: Some(deferred),
-        }) if position > *deferred => match progress {
-            Some(_) => Route::Skip,
-            None => Route::Replay,
-        },
-        _ if is_new => Route::Emit,
-        _ => Route::Count,
+fn defined(tables: &BTreeMap<u32, Described>, oid: u32) -> Option<&Table> {
+    match tables.get(&oid)? {
+        Described::Defined { table, .. } => table.as_deref(),
+        Described::Announced(_) => None,
     }
 }
 
 fn advance<E: Env>(task: &mut Task<E>, position: Position) {
     task.offset.advance(position);
-    repeat::finish(task);
+    if task.offset.deferred.is_some() {
+        repeat::finish(&mut task.offset, &mut task.ledger);
+    }
 }

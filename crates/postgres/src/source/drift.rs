@@ -239,7 +239,7 @@ fn note_other_topic(entry: &mut Entry, options: &Options, surplus: &str) {
     if options.copies(&entry.name) {
         entry.want(Want::needed("It has a new topic.", None));
     }
-    if entry.written.contains(&entry.topic) {
+    if entry.has_written_topic() {
         entry.keep_surplus(options, surplus);
     }
 }

@@ -226,6 +226,11 @@ impl Entry {
         !self.shape.key.is_empty()
     }
 
+    /// Whether its present topic has records of it.
+    pub fn has_written_topic(&self) -> bool {
+        self.written.contains(&self.topic)
+    }
+
     /// Whether a snapshot of all rows is wanted or running.
     pub fn awaits_all_rows(&self) -> bool {
         self.wanted.iter().chain(&self.copying).any(Want::is_whole)

@@ -1,4 +1,4 @@
-//! The source: a snapshot of the published tables, and then their changes from a replication slot.
+//! The source: the changes of the published tables from a replication slot, and snapshots of their rows beside them.
 //!
 //! No change is skipped, because these relations hold:
 //!
@@ -8,10 +8,13 @@
 //! * Each snapshot is at least as new as the offset, and the slot replays all changes behind the offset.
 //!
 //! Rows also change outside the WAL. The [`watch`] takes a [`survey`] of the catalog, and [`drift`] compares it with
-//! the [`ledger`]. A table then gets a [`repeat`] of its snapshot, or a doubt that the status shows.
+//! the [`ledger`]. A table then gets another snapshot, or a doubt that the status shows. [`repeat`] orders the snapshots.
+//!
+//! The application never waits for the source for long: see [`chunks`] and [`publication`].
 
 mod catalog;
 mod changes;
+mod chunks;
 mod columns;
 mod drift;
 mod events;
@@ -19,6 +22,7 @@ mod filter;
 mod format;
 mod history;
 mod keys;
+mod large;
 mod ledger;
 mod mapping;
 mod markers;
@@ -27,7 +31,9 @@ mod offset;
 mod options;
 mod publication;
 mod repeat;
+mod requests;
 mod settings;
+mod shortfalls;
 mod signal;
 mod slot;
 mod snapshot;
@@ -42,15 +48,15 @@ mod watch;
 use std::time::Duration;
 
 use connect::{
-    Batch, Claim, Connector, Context, Description, Env, Error, Json, Mistakes, Offsets, Result,
-    Settings, Source, Trouble, json,
+    Batch, Claim, Config, Connector, Context, Description, Env, Error, Json, Mistakes, Offsets,
+    Result, Settings, Source, Trouble, json,
 };
 use env::{Clock, Mono};
 
-use self::ledger::Ledger;
+use self::ledger::{Ledger, Want};
 use self::offset::Offset;
 use self::options::Options;
-use self::snapshot::Snapshot;
+use self::repeat::{Repeats, TURN};
 use self::stream::Stream;
 use self::survey::Survey;
 use self::watch::Watch;
@@ -89,16 +95,19 @@ struct Task<E: Env> {
 }
 
 enum Phase {
-    /// The first snapshot, if it is not complete, and what the stream needs after it.
-    First {
-        snapshot: Option<Box<Snapshot>>,
-        watch: Box<Watch>,
-        /// The session of a trial, whose temporary slot ends with it.
-        session: Option<Connection>,
-    },
+    First(Box<First>),
     Stream(Box<Stream>),
     /// The offset has a doubt, which is stored before the task fails.
     Doubt,
+}
+
+/// The time before the stream, in which the first snapshot runs if the changes shall wait for it.
+struct First {
+    watch: Watch,
+    /// It is there while the snapshot runs.
+    copying: Option<(Repeats, Connection)>,
+    /// The session of a trial, whose temporary slot ends with it.
+    session: Option<Connection>,
 }
 
 impl<E: Env> Connector<E> for PostgresSource<E> {
@@ -176,6 +185,10 @@ impl<E: Env> Connector<E> for PostgresSource<E> {
 impl<E: Env> Source<E> for PostgresSource<E> {
     const OWNS_TOPICS: bool = true;
 
+    fn repeats_snapshots(config: &Config) -> bool {
+        requests::are_served(config)
+    }
+
     async fn open(context: Context<E>, offsets: &Offsets) -> Result<Self> {
         let options = Options::new(context.settings());
         let partition = json!({"server": options.prefix.as_str()});
@@ -199,12 +212,7 @@ impl<E: Env> Source<E> for PostgresSource<E> {
             has_publication: true,
             paused_until: Mono(0),
         };
-        if task.offset.snapshot.is_none() && task.offset.repeat.is_none() {
-            // An operator has set an offset without the snapshot that was running.
-            for oid in task.ledger.select(|it| it.copying.is_some()) {
-                task.ledger.edit(oid, |it| it.wanted = it.copying.take());
-            }
-        }
+        repeat::resume(&mut task.offset, &mut task.ledger);
         let phase = match start::open(&mut task, committed.is_some()).await {
             Err(_) if task.offset.doubt.is_some() => Phase::Doubt,
             result => result?,
@@ -266,6 +274,8 @@ impl<E: Env> Source<E> for PostgresSource<E> {
         for (partition, offset) in offsets.iter().filter(|(_, offset)| !offset.is_null()) {
             if *partition == own {
                 Offset::parse(offset)?;
+            } else if partition.get(requests::REQUEST).is_some() {
+                requests::check(offset).map_err(Error::fatal)?;
             } else if ledger.table_of(partition).is_none() {
                 return Err(Error::fatal(format_args!(
                     "the partitions of this connector are {own}, and one for each table"
@@ -282,46 +292,29 @@ impl<E: Env> PostgresSource<E> {
         match &mut self.phase {
             Phase::Doubt => {}
             Phase::Stream(stream) => stream.poll(task, batch).await?,
-            Phase::First { .. } if task.now() < task.paused_until => {
+            Phase::First(_) if task.now() < task.paused_until => {
                 task.context
                     .sleep(task.paused_until.since(task.now()).min(POLL_TIME))
                     .await
             }
-            Phase::First {
-                snapshot: running @ Some(_),
-                ..
-            } => {
-                let mut snapshot = running.take().expect("the pattern has matched");
-                let is_complete = snapshot
-                    .poll(task, POLL_TIME, batch)
-                    .await
-                    .map_err(|it| it.error)?;
-                snapshot.report(task);
-                task.offset.snapshot = (!is_complete).then(|| snapshot.progress.clone());
-                if is_complete {
-                    snapshot.close().await;
-                    task.end_copying();
-                    task.paused_until = task.now().after(task.delay("streaming.delay.ms"));
-                } else {
-                    *running = Some(snapshot);
-                }
+            Phase::First(first) if first.copying.is_some() => {
+                let context = task.context.clone();
+                explain_queries(&context, first.copy(task, batch)).await?
             }
-            Phase::First { .. } if !task.options.streams => {
+            Phase::First(_) if !task.options.streams => {
                 task.context.report_lag(Duration::ZERO);
                 task.context.sleep(POLL_TIME).await
             }
-            Phase::First { .. } if !task.has_publication => {
+            Phase::First(_) if !task.has_publication => {
                 return Err(publication::missing_in_trial(&task.options));
             }
             // The slot must not get ahead of an offset that the worker does not have yet.
-            Phase::First { .. } if self.reported.is_none() => {}
-            Phase::First { watch, session, .. } => {
-                let context = task.context.clone();
-                let stream = explain_queries(
-                    &context,
-                    Stream::start(task, std::mem::take(&mut **watch), session.take()),
-                )
-                .await?;
+            Phase::First(_) if self.reported.is_none() => {}
+            Phase::First(first) => {
+                let (context, watch) = (task.context.clone(), std::mem::take(&mut first.watch));
+                let stream =
+                    explain_queries(&context, Stream::start(task, watch, first.session.take()))
+                        .await?;
                 self.phase = Phase::Stream(Box::new(stream));
             }
         }
@@ -330,12 +323,61 @@ impl<E: Env> PostgresSource<E> {
 }
 
 impl Phase {
-    fn first(snapshot: Option<Snapshot>, watch: Watch, session: Option<Connection>) -> Phase {
-        Phase::First {
-            snapshot: snapshot.map(Box::new),
-            watch: Box::new(watch),
+    async fn first<E: Env>(
+        task: &Task<E>,
+        watch: Watch,
+        catalog: Connection,
+        session: Option<Connection>,
+    ) -> Phase {
+        let mut first = First {
+            watch,
+            copying: None,
             session,
+        };
+        match task.is_copying_alone() {
+            true => first.copying = Some((Repeats::new(&task.ledger, true), catalog)),
+            false => catalog.close().await,
         }
+        Phase::First(Box::new(first))
+    }
+}
+
+impl First {
+    async fn copy<E: Env>(&mut self, task: &mut Task<E>, batch: &mut Batch) -> Result<()> {
+        let Some((repeats, catalog)) = &mut self.copying else {
+            return Ok(());
+        };
+        if repeats.due_at(&task.offset).is_none() {
+            if self.watch.is_due {
+                self.watch.survey(task, catalog, false).await?;
+            }
+            repeats.tick(task, catalog, &self.watch).await?;
+        }
+        let since = repeats.pending_since.unwrap_or_else(|| task.now());
+        task.context
+            .report_lag(task.now().since(since).max(Duration::from_millis(1)));
+        let turn_end = task.now().after(TURN);
+        repeats
+            .poll(task, &mut self.watch, &mut Vec::new(), turn_end, batch)
+            .await?;
+        let remaining = task
+            .ledger
+            .select(|it| it.wanted.is_some() || it.copying.is_some());
+        task.context
+            .report("snapshot_tables", remaining.len() as i64);
+        if !task.is_copying_alone() {
+            let (mut repeats, catalog) = self.copying.take().expect("it was there above");
+            repeats.close().await;
+            catalog.close().await;
+            task.paused_until = task.now().after(task.delay("streaming.delay.ms"));
+        } else if is_empty(batch)
+            && repeats
+                .due_at(&task.offset)
+                .is_none_or(|it| it > task.now())
+        {
+            task.context.sleep(TURN).await;
+        }
+        Ok(())
     }
 }
 
@@ -368,9 +410,16 @@ impl<E: Env> Task<E> {
         Survey::take(session, &self.options, via_root).await
     }
 
-    fn end_copying(&mut self) {
-        for oid in self.ledger.select(|it| it.copying.is_some()) {
-            self.ledger.edit(oid, |it| it.copying = None);
+    /// Whether there are snapshots that no stream runs beside.
+    fn is_copying_alone(&self) -> bool {
+        let mut wants = self
+            .ledger
+            .iter()
+            .flat_map(|(_, it)| it.wanted.iter().chain(&it.copying));
+        let changes_wait = self.context.is_trial() || !self.delay("streaming.delay.ms").is_zero();
+        match self.options.streams {
+            true => changes_wait && self.offset.deferred.is_none() && wants.any(Want::is_first),
+            false => wants.next().is_some(),
         }
     }
 

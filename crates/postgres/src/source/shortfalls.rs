@@ -14,7 +14,12 @@ use crate::wire::identifier;
 pub(super) const GUARDRAIL: &str = "guardrail.collections.max";
 const EXCLUDE: &str = "leave it out with table.exclude.list";
 
-pub(super) fn find(settings: &Settings, options: &Options, survey: &Survey, failures: &Failures) -> Vec<Trouble> {
+pub(super) fn find(
+    settings: &Settings,
+    options: &Options,
+    survey: &Survey,
+    failures: &Failures,
+) -> Vec<Trouble> {
     let is_managed = publication::is_managed(settings, survey);
     let review = Review {
         options,
@@ -25,7 +30,11 @@ pub(super) fn find(settings: &Settings, options: &Options, survey: &Survey, fail
         expects_all: is_managed
             || survey.publication.has_all
             || !(options.tables.included.is_empty() && options.schemas.included.is_empty()),
-        read_parents: survey.tables.keys().map(|it| survey.classes[it].parent).collect(),
+        read_parents: survey
+            .tables
+            .keys()
+            .map(|it| survey.classes[it].parent)
+            .collect(),
     };
     let mut troubles = review.publication();
     for (oid, class) in &survey.classes {
@@ -39,7 +48,11 @@ pub(super) fn find(settings: &Settings, options: &Options, survey: &Survey, fail
     let (count, limit) = (survey.tables.len(), settings.int(GUARDRAIL) as usize);
     if (1..count).contains(&limit) {
         let cause = format!("The source reads {count} tables, which is more than {limit}.");
-        troubles.push(Trouble::warning(GUARDRAIL, cause, "Narrow the filters, or raise the limit."));
+        troubles.push(Trouble::warning(
+            GUARDRAIL,
+            cause,
+            "Narrow the filters, or raise the limit.",
+        ));
     }
     troubles
 }
@@ -61,16 +74,29 @@ impl Review<'_> {
     fn publication(&self) -> Vec<Trouble> {
         let (publication, mut troubles) = (&self.survey.publication, Vec::new());
         let subject = format!("the publication {}", self.options.publication);
-        let words = [("c", "insert"), ("u", "update"), ("d", "delete"), ("t", "truncate")];
-        let lacking = (words.iter()).filter(|(code, _)| !self.options.skips(code) && !publication.operations.contains(code));
+        let words = [
+            ("c", "insert"),
+            ("u", "update"),
+            ("d", "delete"),
+            ("t", "truncate"),
+        ];
+        let lacking = (words.iter()).filter(|(code, _)| {
+            !self.options.skips(code) && !publication.operations.contains(code)
+        });
         if let words @ [_, ..] = &Vec::from_iter(lacking.map(|(_, word)| *word))[..] {
             troubles.push(Trouble::warning(
                 &subject,
-                format_args!("It does not publish {}, so the topics of all tables miss those changes.", words.join(", ")),
+                format_args!(
+                    "It does not publish {}, so the topics of all tables miss those changes.",
+                    words.join(", ")
+                ),
                 "Alter its option publish, or name those operations in skipped.operations.",
             ));
         }
-        if publication.has_all && publication.operations.contains(['u', 'd']) && !self.is_users_choice {
+        if publication.has_all
+            && publication.operations.contains(['u', 'd'])
+            && !self.is_users_choice
+        {
             troubles.push(Trouble::warning(
                 &subject,
                 "It is FOR ALL TABLES, so PostgreSQL refuses updates and deletes in each new table without a primary key.",
@@ -88,10 +114,16 @@ impl Review<'_> {
         let (options, survey, name) = (self.options, self.survey, &self.options.publication);
         let (table, failure) = (class.full_name(), self.failures.members.get(&oid));
         if survey.covers(oid) {
-            let is_named = !self.is_users_choice && survey.is_publishable(class) && survey.without_identity(oid).is_some();
+            let is_named = !self.is_users_choice
+                && survey.is_publishable(class)
+                && survey.without_identity(oid).is_some();
             let (what, remedy) = is_named.then(|| publication::harm(survey, oid))??;
-            let attempt = failure.map(|why| format!(" The source cannot take it out. {why}")).unwrap_or_default();
-            let cause = format!("{what}, and is in the publication {name}. So PostgreSQL refuses its updates and deletes.{attempt}");
+            let attempt = failure
+                .map(|why| format!(" The source cannot take it out. {why}"))
+                .unwrap_or_default();
+            let cause = format!(
+                "{what}, and is in the publication {name}. So PostgreSQL refuses its updates and deletes.{attempt}"
+            );
             return Some(Trouble::warning(table, cause, remedy));
         }
         let is_expected = is_chosen(options, class)
@@ -100,16 +132,26 @@ impl Review<'_> {
                 || options.has_signals_in(&class.schema, &class.name)
                 || class.parent != 0 && self.read_parents.contains(&class.parent));
         if !class.is_logged {
-            let is_part = survey.lineage(oid).any(|it| survey.tables.contains_key(&it));
+            let is_part = survey
+                .lineage(oid)
+                .any(|it| survey.tables.contains_key(&it));
             let remedy = format!("Run ALTER TABLE ... SET LOGGED, or {EXCLUDE}.");
-            return (is_expected || is_part).then(|| Trouble::stall(table, "It is unlogged, so the WAL lacks its changes.", remedy));
+            return (is_expected || is_part).then(|| {
+                Trouble::stall(
+                    table,
+                    "It is unlogged, so the WAL lacks its changes.",
+                    remedy,
+                )
+            });
         }
         if !is_expected {
             return None;
         }
         let (cause, remedy) = match (publication::harm(survey, oid), failure) {
             (Some((what, remedy)), _) if self.is_managed => (
-                format!("{what}. It is not read, because PostgreSQL would refuse updates and deletes once it is published."),
+                format!(
+                    "{what}. It is not read, because PostgreSQL would refuse updates and deletes once it is published."
+                ),
                 format!("{remedy} It then gets a snapshot. Or {EXCLUDE}."),
             ),
             (_, Some(why)) => (
@@ -120,7 +162,8 @@ impl Review<'_> {
                 format!("It is not in the publication {name}, so it is not read."),
                 format!(
                     "{}Run ALTER PUBLICATION {} ADD TABLE {}, or {EXCLUDE}.",
-                    harm.map(|(_, remedy)| format!("{remedy} ")).unwrap_or_default(),
+                    harm.map(|(_, remedy)| format!("{remedy} "))
+                        .unwrap_or_default(),
                     identifier(name),
                     class.only()
                 ),
@@ -137,7 +180,11 @@ impl Review<'_> {
                 format_args!("Remove that cause, or change {IDENTITIES}."),
             ));
         }
-        let leaf = self.survey.tables.get(&oid).and_then(|_| self.survey.with_other_identity(oid))?;
+        let leaf = self
+            .survey
+            .tables
+            .get(&oid)
+            .and_then(|_| self.survey.with_other_identity(oid))?;
         Some(Trouble::warning(
             class.full_name(),
             format_args!(
@@ -151,13 +198,19 @@ impl Review<'_> {
 
     /// A query of a table also shows the rows of the tables that inherit from it.
     fn heir(&self, oid: u32, class: &Class) -> Option<Trouble> {
-        if class.bases.is_empty() || self.survey.tables.contains_key(&oid) || is_chosen(self.options, class) && self.expects_all || self.is_excluded(&class.schema, &class.name) {
+        if class.bases.is_empty()
+            || self.survey.tables.contains_key(&oid)
+            || is_chosen(self.options, class) && self.expects_all
+            || self.is_excluded(&class.schema, &class.name)
+        {
             return None;
         }
         let (survey, mut bases) = (self.survey, class.bases.clone());
         let base = loop {
             let oid = bases.pop()?;
-            let Some(base) = survey.classes.get(&oid) else { continue };
+            let Some(base) = survey.classes.get(&oid) else {
+                continue;
+            };
             if survey.tables.contains_key(&oid) {
                 break base;
             }
@@ -165,28 +218,43 @@ impl Review<'_> {
         };
         Some(Trouble::warning(
             class.full_name(),
-            format_args!("It inherits from {}, whose topic lacks its rows, and is not read itself.", base.full_name()),
-            format_args!("Add it to the filters and the publication, which gives it a topic of its own, or {EXCLUDE}."),
+            format_args!(
+                "It inherits from {}, whose topic lacks its rows, and is not read itself.",
+                base.full_name()
+            ),
+            format_args!(
+                "Add it to the filters and the publication, which gives it a topic of its own, or {EXCLUDE}."
+            ),
         ))
     }
 
     fn foreign_tables(&self) -> impl Iterator<Item = Trouble> {
         let (options, survey) = (self.options, self.survey);
         let is_expected = move |parent: u32| {
-            survey.classes.contains_key(&parent) && survey.lineage(parent).any(|it| survey.tables.contains_key(&it))
+            survey.classes.contains_key(&parent)
+                && survey
+                    .lineage(parent)
+                    .any(|it| survey.tables.contains_key(&it))
         };
         let named = survey.foreign.iter().filter(move |(it, parent)| {
-            self.expects_all && options.reads(&it.schema, &it.name) || is_expected(*parent) && !self.is_excluded(&it.schema, &it.name)
+            self.expects_all && options.reads(&it.schema, &it.name)
+                || is_expected(*parent) && !self.is_excluded(&it.schema, &it.name)
         });
-        named.map(|(it, _)| Trouble::stall(
-            it.full_name(),
-            "It is a foreign table, so the WAL lacks its changes.",
-            format_args!("Read it from its own server, and {EXCLUDE}."),
-        ))
+        named.map(|(it, _)| {
+            Trouble::stall(
+                it.full_name(),
+                "It is a foreign table, so the WAL lacks its changes.",
+                format_args!("Read it from its own server, and {EXCLUDE}."),
+            )
+        })
     }
 
     fn withheld_columns(&self) -> impl Iterator<Item = Trouble> {
-        let tables = self.survey.tables.iter().filter(|(_, it)| !it.withheld.is_empty());
+        let tables = self
+            .survey
+            .tables
+            .iter()
+            .filter(|(_, it)| !it.withheld.is_empty());
         tables.map(|(oid, table)| Trouble::warning(
             self.survey.classes[oid].full_name(),
             format_args!("Its events lack the generated columns {}, which are not published.", table.withheld.join(", ")),
@@ -196,11 +264,17 @@ impl Review<'_> {
 
     fn unmatched_names(&self) -> Vec<Trouble> {
         let (options, survey, mut troubles) = (self.options, self.survey, Vec::new());
-        let shown = (survey.classes.iter()).filter(|(oid, it)| survey.is_publishable(it) || survey.tables.contains_key(oid));
+        let shown = (survey.classes.iter())
+            .filter(|(oid, it)| survey.is_publishable(it) || survey.tables.contains_key(oid));
         let foreign = survey.foreign.iter().map(|(it, _)| it.full_name());
         let names = Vec::from_iter(shown.map(|(_, it)| it.full_name()).chain(foreign));
-        for pattern in (options.tables.included.iter()).filter(|it| !names.iter().any(|name| it.is_match(name))) {
-            let text = pattern.as_str().strip_prefix("^(?:").and_then(|it| it.strip_suffix(")$"));
+        for pattern in (options.tables.included.iter())
+            .filter(|it| !names.iter().any(|name| it.is_match(name)))
+        {
+            let text = pattern
+                .as_str()
+                .strip_prefix("^(?:")
+                .and_then(|it| it.strip_suffix(")$"));
             troubles.push(Trouble::warning(
                 text.unwrap_or_default(),
                 format_args!("This pattern in {TABLES} matches no table."),
@@ -218,6 +292,7 @@ impl Review<'_> {
     }
 
     fn is_excluded(&self, schema: &str, table: &str) -> bool {
-        self.options.schemas.excludes(schema) || self.options.tables.excludes(&format!("{schema}.{table}"))
+        self.options.schemas.excludes(schema)
+            || self.options.tables.excludes(&format!("{schema}.{table}"))
     }
 }

@@ -1,528 +1,353 @@
-//! Copies the existing rows of some tables, all in one transaction.
+//! Copies the rows of one table: has its [`chunks`](super::chunks) read, and turns them into events.
 //!
-//! Each table is one query. Its rows are read as the worker takes them, so the server waits and memory stays
-//! small. The very first attempt imports the slot's snapshot. A later one sees newer rows and goes on behind the
-//! committed key. The slot then replays each change since the first attempt, so the topics end with the right rows.
+//! A chunk is read by a task of its own, so the server never waits for the brokers, and works on the next chunk while
+//! this one becomes events. [`super::repeat`] says when a chunk may be read.
 
-use std::collections::VecDeque;
-use std::time::Duration;
+use connect::{Batch, Bytes, Env, Error, Struct};
+use env::{Clock, Either, Mono, Spawner};
+use tokio::sync::oneshot;
 
-use connect::{Batch, Bytes, Env, Error, Result, Struct, Trouble};
-use env::Mono;
-use postgres_protocol::message::backend::{DATA_ROW_TAG, READY_FOR_QUERY_TAG};
-
-use super::events::{self, Events, Provenance};
+use super::chunks::{Choice, Chunk, Obstacle, Order, Scan};
+use super::events::{self, Beginning, Events, Provenance};
+use super::ledger::{Entry, Want};
 use super::offset::Progress;
-use super::survey::Survey;
+use super::survey::{self, Place};
 use super::table::Table;
-use super::{Task, catalog, fill_until, is_full};
-use crate::database::USER;
-use crate::pgoutput::{Cell, Tuple};
-use crate::wire::{Connection, Failure, identifier, identifiers, literal};
-
-/// How long a query may stay silent before the status says so.
-const PATIENCE: Duration = Duration::from_secs(20);
-const WAIT: &str = "snapshot";
+use super::visibility::Visibility;
+use super::{Task, catalog, is_full};
+use crate::pgoutput::{Lsn, Tuple};
+use crate::wire::{Connection, literal};
 
 pub(super) struct Snapshot {
-    pub progress: Progress,
-    session: Connection,
-    provenance: Provenance,
-    /// Whether it runs beside the stream.
-    is_incremental: bool,
-    waiting: VecDeque<Listed>,
-    /// The table whose query is running.
-    running: Option<Listed>,
-    /// That table, until its first row arrives.
-    started: Option<Table>,
-    held: Option<Held>,
-    silent_since: Option<Mono>,
-}
-
-/// A table to copy.
-pub(super) struct Listed {
-    pub oid: u32,
-    pub schema: String,
-    pub name: String,
-    /// The numbers of the published columns.
-    pub columns: Vec<i16>,
-    from: String,
-    /// See [`Published::filter`](super::survey::Published::filter).
-    filter: Option<u32>,
-    condition: Option<String>,
-}
-
-/// Why a snapshot cannot start or go on.
-pub(super) struct Obstacle {
-    /// It is there if the other tables could be copied.
-    pub table: Option<u32>,
-    pub error: Error,
-    /// Whether a table has just changed, so that the next attempt will succeed.
-    pub is_race: bool,
-}
-
-/// The newest row. Its event says whether it is the last one, so it waits for the next.
-struct Held {
     table: Table,
-    row: Bytes,
-    /// The row's `source.snapshot` if more rows of its table follow.
-    place: &'static str,
+    want: Want,
+    /// It is there if each chunk has a snapshot of its own.
+    order: Option<Order>,
+    /// What the transaction sees, if there is one, and an LSN behind all those commits.
+    pub seen: Option<(Visibility, Lsn)>,
+    reading: Reading,
+    rows: std::vec::IntoIter<Bytes>,
+    /// Whether `rows` are the last ones.
+    is_ending: bool,
+    /// Whether a chunk has arrived.
+    pub has_begun: bool,
+    is_resumed: bool,
+    has_rows: bool,
+    beginning: Option<Beginning>,
+    provenance: Provenance,
     /// The `source` of all rows in the middle of the table.
     source: Struct,
-    /// The row before this one in the same table.
-    previous: Option<Bytes>,
+    /// The `source.snapshot` of the first and of the last row, if they have one of their own.
+    pub first_place: Option<&'static str>,
+    pub last_place: Option<&'static str>,
+}
+
+enum Reading {
+    Idle(Box<Scan>),
+    /// The task has the session, and ends if this is dropped.
+    Busy(oneshot::Receiver<(Box<Scan>, Connection, Result<Chunk, Obstacle>)>),
+    Over,
 }
 
 impl Snapshot {
-    /// Locks `tables`, each of which can have a condition. `session` must be in the transaction of `survey`.
-    pub async fn new<E: Env>(
+    /// Prepares the snapshot that `entry` is copying. It begins a transaction if the table has no useful key.
+    pub async fn start<E: Env>(
         task: &Task<E>,
-        mut session: Connection,
-        survey: &Survey,
-        tables: Vec<(u32, Option<String>)>,
-        progress: Progress,
+        session: &mut Connection,
+        (oid, entry): (u32, &Entry),
+        place: &Place,
+        needs_transaction: bool,
     ) -> Result<Snapshot, Obstacle> {
-        let is_incremental = task.offset.snapshot.is_none();
-        let list = |(oid, condition)| {
-            let (table, class) = (survey.tables.get(&oid)?, &survey.classes[&oid]);
-            let query = task.options.snapshots.queries.get(&class.full_name());
-            Some(Listed {
-                oid,
-                schema: class.schema.clone(),
-                name: class.name.clone(),
-                columns: table.shape.columns.iter().map(|it| it.number).collect(),
-                from: query.map_or_else(
-                    || class.only(),
-                    |it| format!("({it}\n) AS {}", identifier(&class.name)),
-                ),
-                filter: table.filter,
-                condition,
-            })
-        };
-        let waiting = VecDeque::from_iter(tables.into_iter().filter_map(list));
-        // The stream waits while a snapshot beside it takes its locks.
-        let wait_ms = if is_incremental {
-            1000
-        } else {
-            task.context.settings().int("snapshot.lock.timeout.ms")
-        };
-        session.limit(
-            task.options
-                .query_limit
-                .filter(|_| wait_ms > 0)
-                .map(|it| it + Duration::from_millis(wait_ms as u64)),
+        let (options, want) = (
+            &task.options,
+            entry.copying.clone().expect("the caller has begun it"),
         );
-        if let Err(obstacle) = lock(task, &mut session, survey, &waiting, wait_ms).await {
-            session.close().await;
-            return Err(obstacle);
+        let table = Table::new(
+            catalog::define_surveyed(session, oid, place, entry).await?,
+            options,
+            &entry.key_form,
+        );
+        if !describes(entry, &table) {
+            return Err(Obstacle::Altered);
+        }
+        // A table whose schema is published has no row filter.
+        let sql = format!(
+            "SET LOCAL lock_timeout = 100; SELECT pg_current_snapshot(), (SELECT pg_get_expr(prqual, prrelid) \
+               FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid JOIN pg_class c ON c.oid = prrelid \
+               WHERE prrelid = {oid} AND pubname = {} \
+                 AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE (pnpubid, pnnspid) = (p.oid, relnamespace)))",
+            literal(&options.publication)
+        );
+        let row = session.query_one(&sql).await?;
+        let choice = Choice {
+            query: options
+                .snapshots
+                .queries
+                .get(&entry.name)
+                .map(String::as_str),
+            condition: want.condition.as_deref(),
+            filter: row.optional(1),
+            rows_max: options.snapshots.chunk_rows_max,
+        };
+        let order = Order::of(&table).filter(|_| !needs_transaction);
+        let done = (want.done.clone()).filter(|key| order.as_ref().is_some_and(|it| it.fits(key)));
+        let keys = order
+            .clone()
+            .map(|it| (it, done.clone().unwrap_or_default()));
+        let mut scan = Box::new(Scan::new(&table, place, &entry.shape, &choice, keys));
+        let mut seen = None;
+        if want.is_announcement() {
+            scan.skip();
+        } else if order.is_none() {
+            let sql = format!(
+                "{}; SELECT pg_current_snapshot(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END",
+                survey::BEGIN
+            );
+            let row = session.query_one(&sql).await?;
+            seen = Some((row.get(0)?, row.get(1)?));
         }
         let lsn = task.offset.position.0;
+        let provenance = Provenance {
+            commit_lsn: lsn,
+            lsn,
+            time_us: task.now_us(),
+            xid: row.get::<Visibility>(0)?.xmin().into(),
+            origin: None,
+        };
+        let usual = if want.is_first() {
+            "true"
+        } else {
+            "incremental"
+        };
         Ok(Snapshot {
-            progress,
-            session,
-            provenance: Provenance {
-                commit_lsn: lsn,
-                lsn,
-                time_us: task.now_us(),
-                xid: survey.visibility.xmin().into(),
-                origin: None,
-            },
-            is_incremental,
-            waiting,
-            running: None,
-            started: None,
-            held: None,
-            silent_since: None,
+            source: events::source(options, &table, &provenance, usual),
+            first_place: (want.is_first() && done.is_none()).then_some("first_in_data_collection"),
+            last_place: None,
+            table,
+            want,
+            order,
+            seen,
+            reading: Reading::Idle(scan),
+            rows: Vec::new().into_iter(),
+            is_ending: false,
+            has_begun: false,
+            is_resumed: done.is_some(),
+            has_rows: false,
+            beginning: None,
+            provenance,
         })
     }
 
-    /// Shows the tables that are not complete, and the age of the snapshot as the lag.
-    pub fn report<E: Env>(&self, task: &Task<E>) {
-        let remaining = self.waiting.len() + usize::from(self.running.is_some());
-        let age_us = (task.now_us() - self.provenance.time_us)
-            .max(1000)
-            .cast_unsigned();
-        task.context.report("snapshot_tables", remaining as i64);
-        task.context.report_lag(Duration::from_micros(age_us));
+    pub fn oid(&self) -> u32 {
+        self.table.definition.oid
     }
 
-    /// Adds the rows that arrive within `wait` to `batch`, and moves `progress` behind them. Returns whether
-    /// the snapshot is complete.
-    pub async fn poll<E: Env>(
+    /// The progress before the first row.
+    pub fn progress(&self) -> Progress {
+        Progress {
+            table: self.oid(),
+            key: (self.want.done.clone())
+                .filter(|_| self.is_resumed)
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Whether the table still has the name, the columns and the key with which it is read.
+    pub fn fits(&self, entry: &Entry) -> bool {
+        describes(entry, &self.table)
+    }
+
+    pub fn is_reading(&self) -> bool {
+        matches!(self.reading, Reading::Busy(_))
+    }
+
+    /// Whether it has rows that are not events yet.
+    pub fn has_backlog(&self) -> bool {
+        self.rows.len() > 0
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.is_ending && !self.has_backlog()
+    }
+
+    /// Whether the backlog ends a table of the connector's first snapshot.
+    pub fn ends_first(&self) -> bool {
+        self.is_ending && self.has_backlog() && self.want.is_first()
+    }
+
+    /// Starts to read the next chunk, unless the last one has arrived. That takes the session.
+    pub fn request<E: Env>(&mut self, env: &E, session: &mut Option<Connection>) {
+        let mut scan = match std::mem::replace(&mut self.reading, Reading::Over) {
+            Reading::Idle(scan) => scan,
+            other => return self.reading = other,
+        };
+        let mut session = session.take().expect("an idle snapshot has a session");
+        let ((mut sender, receiver), clock) = (oneshot::channel(), env.clock().clone());
+        env.spawner().spawn("postgres-chunk", async move {
+            if let Either::First(result) =
+                env::race(scan.read(&mut session, &clock), sender.closed()).await
+            {
+                // The snapshot can have ended meanwhile.
+                let _ = sender.send((scan, session, result));
+            }
+        });
+        self.reading = Reading::Busy(receiver);
+    }
+
+    /// Waits for the chunk, and gives the session back with it. Returns false at `deadline`.
+    pub async fn receive<E: Env>(
         &mut self,
         task: &mut Task<E>,
-        wait: Duration,
+        session: &mut Option<Connection>,
+        deadline: Mono,
         batch: &mut Batch,
     ) -> Result<bool, Obstacle> {
-        let (deadline, now_us, mut bytes) = (task.now().after(wait), task.now_us(), 0);
-        while !is_full(batch, bytes) {
-            let Some(running) = &self.running else {
-                if task.now() >= deadline {
-                    break;
-                }
-                let Some(next) = self.waiting.pop_front() else {
-                    self.emit(task, Some("last"), now_us, batch)?;
-                    self.session.query("COMMIT").await.map_err(Error::from)?;
-                    task.context.resolve(WAIT);
-                    return Ok(true);
-                };
-                self.start_query(task, next).await?;
-                continue;
-            };
-            match self
-                .session
-                .buffered()
-                .map_err(|it| Obstacle::of(task, running, it))?
-            {
-                Some(frame) if frame.tag == DATA_ROW_TAG => {
-                    bytes += frame.body.len() + 1;
-                    self.hold(task, frame.body, now_us, batch)?;
-                }
-                Some(frame) if frame.tag == READY_FOR_QUERY_TAG => {
-                    (self.running, bytes) = (None, bytes + 1)
-                }
-                Some(_) => {}
-                None if fill_until(&task.context, &mut self.session, deadline).await? => {}
-                None => break,
-            }
-        }
-        if let Some(Held {
-            table,
-            previous: Some(row),
-            ..
-        }) = &self.held
-        {
-            self.progress = Progress {
-                table: table.definition.oid,
-                key: key(table, row)?,
-            };
-        }
-        self.explain_silence(task, bytes == 0)?;
-        Ok(false)
-    }
-
-    pub async fn close(self) {
-        self.session.close().await;
-    }
-
-    fn explain_silence<E: Env>(&mut self, task: &Task<E>, is_silent: bool) -> Result<()> {
-        let Some(table) = self.running.as_ref().filter(|_| is_silent) else {
-            self.silent_since
-                .take()
-                .inspect(|_| task.context.resolve(WAIT));
-            return Ok(());
+        let Reading::Busy(receiver) = &mut self.reading else {
+            return Ok(false);
         };
-        let silence = task
-            .now()
-            .since(*self.silent_since.get_or_insert(task.now()));
-        let name = format!("{}.{}", table.schema, table.name);
-        if let Some(limit) = task
-            .options
-            .snapshots
-            .silence_limit
-            .filter(|it| silence > *it)
-        {
-            return Err(
-                Error::from(Failure::timeout(limit)).context(format_args!("cannot copy {name}"))
-            );
+        let Either::First(arrived) =
+            env::race(receiver, task.context.env().clock().sleep_until(deadline)).await
+        else {
+            return Ok(false);
+        };
+        let (scan, returned, result) =
+            arrived.map_err(|_| Error::retriable("the reader of a snapshot has ended"))?;
+        (*session, self.reading) = (Some(returned), Reading::Idle(scan));
+        let Chunk { rows, is_last } = result?;
+        if is_last {
+            self.reading = Reading::Over;
         }
-        if silence > PATIENCE {
-            let cause =
-                "The query of its snapshot sends no rows. PostgreSQL may be sorting the table.";
-            task.context.raise(
-                WAIT,
-                Trouble::stall(
-                    name,
-                    cause,
-                    "Look for the session ottla-connect in pg_stat_activity.",
-                ),
-            );
+        // A copy is emptied only when rows can follow.
+        let mut truncates = (is_last || !rows.is_empty()) && !self.has_begun && self.begin(task);
+        truncates |= is_last && rows.is_empty() && self.announces(task);
+        (self.rows, self.is_ending) = (rows.into_iter(), is_last);
+        if truncates {
+            self.events(task, None, &Bytes::new(), task.now_us(), batch, |it| {
+                it.truncate()
+            });
         }
-        Ok(())
+        Ok(true)
     }
 
-    async fn start_query<E: Env>(&mut self, task: &Task<E>, listed: Listed) -> Result<()> {
-        self.session
-            .query("SET LOCAL search_path = pg_catalog")
-            .await?;
-        let table = Table::new(
-            catalog::define_listed(&mut self.session, &listed).await?,
-            &task.options,
-        );
-        let mut conditions = Vec::from_iter(listed.condition.clone());
-        if let Some(grant) = listed.filter {
-            let sql = format!(
-                "SELECT pg_get_expr(prqual, prrelid) FROM pg_publication_rel WHERE oid = {grant}"
-            );
-            conditions.extend(
-                self.session
-                    .query_one(&sql)
-                    .await?
-                    .optional(0)
-                    .map(str::to_owned),
-            );
-        }
-        if listed.condition.is_some() || listed.from.starts_with('(') {
-            // Users write their SQL for the usual path.
-            self.session
-                .query("SET LOCAL search_path = pg_catalog, public")
-                .await?;
-        }
-        let columns = &table.definition.columns;
-        let key = Vec::from_iter(ordered_key(&table).iter().map(|it| &columns[*it]));
-        let key_names = identifiers(key.iter().map(|it| it.name.as_str()));
-        let committed_key = self
-            .progress
-            .key
-            .iter()
-            .map(|(name, type_oid, _)| (name, *type_oid));
-        if !key.is_empty()
-            && self.progress.table == listed.oid
-            && committed_key.eq(key.iter().map(|it| (&it.name, it.type_oid)))
-        {
-            let values = Vec::from_iter(self.progress.key.iter().map(|(.., text)| literal(text)));
-            conditions.push(format!("({key_names}) > ({})", values.join(", ")));
-        }
-        // The role needs no privilege for a column that is left out. Its empty text keeps it required.
-        let selected = columns.iter().enumerate().map(|(position, it)| {
-            match table.needs(position) || table.definition.key.contains(&position) {
-                true => identifier(&it.name),
-                false => "''".to_owned(),
-            }
-        });
-        let mut sql = format!(
-            "SELECT {} FROM {} WHERE true",
-            Vec::from_iter(selected).join(", "),
-            listed.from
-        );
-        sql.extend(conditions.iter().map(|it| format!(" AND ({it}\n)")));
-        sql.extend((!key.is_empty()).then(|| format!(" ORDER BY {key_names}")));
-        self.session.start_query(&sql).await?;
-        (self.started, self.running) = (Some(table), Some(listed));
-        Ok(())
-    }
-
-    /// Emits the row that was held, and holds `row`.
-    fn hold<E: Env>(
+    /// Adds the backlog to `batch` until that is full, and moves the offset behind it. `bytes` is the batch's size.
+    pub fn emit<E: Env>(
         &mut self,
         task: &mut Task<E>,
-        row: Bytes,
-        now_us: i64,
         batch: &mut Batch,
-    ) -> Result<()> {
-        let Some(table) = self.started.take() else {
-            self.emit(task, None, now_us, batch)?;
-            let held = self.held.as_mut().expect("the table has had a row");
-            (held.previous, held.place) = (Some(std::mem::replace(&mut held.row, row)), "true");
-            return Ok(());
-        };
-        let oid = table.definition.oid;
-        if let Some(held) = &self.held {
-            let place = (held.place != "first").then_some("last_in_data_collection");
-            self.emit(task, place, now_us, batch)?;
-            self.progress = Progress {
-                table: oid,
-                key: Vec::new(),
+        bytes: &mut usize,
+    ) -> Result<(), Error> {
+        let (now_us, mut last) = (task.now_us(), None);
+        while !is_full(batch, *bytes)
+            && let Some(row) = self.rows.next()
+        {
+            let place = match (
+                self.first_place.take(),
+                self.last_place.filter(|_| self.is_complete()),
+            ) {
+                (_, Some("last")) => Some("last"),
+                (Some("first"), _) => Some("first"),
+                (first, last) => last.or(first),
             };
+            let tuple = Tuple::of_data_row(&row)?;
+            self.table.admit(&tuple, &task.options)?;
+            self.events(task, place, &row, now_us, batch, |it| it.add("r", &tuple));
+            *bytes += row.len();
+            last = Some(row);
         }
-        let place = match &self.progress {
-            Progress { table: 0, .. } => "first",
-            Progress { table, key } if *table == oid && !key.is_empty() => "true",
-            _ => "first_in_data_collection",
-        };
-        let usual = if self.is_incremental {
-            "incremental"
-        } else {
-            "true"
-        };
-        let source = events::source(&task.options, &table, &self.provenance, usual);
-        self.held = Some(Held {
-            table,
-            row,
-            place,
-            source,
-            previous: None,
-        });
+        self.has_rows |= last.is_some();
+        let key = self
+            .order
+            .as_ref()
+            .zip(last)
+            .and_then(|(order, row)| order.key(&row));
+        if let (Some(progress), Some(key)) = (&mut task.offset.snapshot, key) {
+            progress.key = key;
+        }
         Ok(())
     }
 
-    /// Emits the row that is held, with its own place unless there is another.
-    fn emit<E: Env>(
+    /// Notes that the rows begin to arrive. Returns whether a truncation comes first.
+    fn begin<E: Env>(&mut self, task: &mut Task<E>) -> bool {
+        self.has_begun = true;
+        if self.is_resumed || !self.want.is_whole() {
+            return false;
+        }
+        let clears = self.want.clears && !task.options.skips("t");
+        task.ledger.edit(self.oid(), |entry| {
+            let has_surplus = self.want.clears || !entry.surplus.is_empty();
+            self.beginning = Some(if has_surplus {
+                Beginning::First
+            } else {
+                Beginning::Again
+            });
+            entry.missing.clear();
+            if clears {
+                entry.surplus.clear();
+            } else if self.want.clears {
+                entry.doubt(&self.want.cause);
+            }
+            entry.copying.iter_mut().for_each(|it| it.clears = false);
+        });
+        clears
+    }
+
+    /// Whether a snapshot without rows ends with a truncation. Without one, a sink would not learn of it.
+    fn announces<E: Env>(&self, task: &Task<E>) -> bool {
+        let (options, Some(entry)) = (&task.options, task.ledger.get(self.oid())) else {
+            return false;
+        };
+        let is_written = entry.has_written_topic();
+        let is_due = match self.want.is_announcement() {
+            true => !is_written,
+            false => {
+                self.want.is_whole()
+                    && !self.is_resumed
+                    && !self.has_rows
+                    && (options.announces || is_written)
+            }
+        };
+        is_due && options.can_clear(&entry.name)
+    }
+
+    fn events<E: Env>(
         &mut self,
         task: &mut Task<E>,
         place: Option<&'static str>,
+        frame: &Bytes,
         now_us: i64,
         batch: &mut Batch,
-    ) -> Result<()> {
-        let Some(held) = &mut self.held else {
-            return Ok(());
-        };
-        let (options, place) = (&task.options, place.unwrap_or(held.place));
-        let tuple = Tuple::of_data_row(&held.row)?;
-        held.table.admit(&tuple, options)?;
-        let special = (place != "true" && !self.is_incremental)
-            .then(|| events::source(options, &held.table, &self.provenance, place));
-        let mut events = Events {
-            options,
+        add: impl FnOnce(&mut Events<'_>),
+    ) {
+        let special =
+            place.map(|it| events::source(&task.options, &self.table, &self.provenance, it));
+        add(&mut Events {
+            options: &task.options,
             ledger: &mut task.ledger,
-            table: &mut held.table,
-            source: special.as_ref().unwrap_or(&held.source),
+            table: &mut self.table,
+            source: special.as_ref().unwrap_or(&self.source),
             tally: None,
             now_us,
-            frame: &held.row,
+            frame,
             batch,
-        };
-        events.add("r", &tuple);
-        Ok(())
-    }
-}
-
-/// Prepares the entries of the tables without a key for a snapshot that is newer than the stream.
-pub(super) async fn cover<E: Env>(
-    task: &mut Task<E>,
-    snapshot: &mut Snapshot,
-    survey: &Survey,
-) -> Result<()> {
-    let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
-    let end: crate::pgoutput::Lsn = snapshot.session.query_one(sql).await?.get(0)?;
-    for table in &snapshot.waiting {
-        task.ledger.edit(table.oid, |entry| {
-            if !entry.has_key() {
-                entry.covered = table
-                    .condition
-                    .is_none()
-                    .then(|| (survey.visibility.clone(), end.0));
-                entry.keep_surplus(
-                    "It has no key and was copied again, so its topic has rows twice.",
-                );
-            }
+            beginning: &mut self.beginning,
         });
     }
-    Ok(())
 }
 
-impl Obstacle {
-    fn of<E: Env>(task: &Task<E>, table: &Listed, failure: Failure) -> Obstacle {
-        let (name, role) = (
-            format!("{}.{}", table.schema, table.name),
-            identifier(task.context.settings().string(USER)),
-        );
-        let (schema, quoted) = (identifier(&table.schema), identifier(&table.name));
-        let advice = match failure.code() {
-            "42501" => format!(
-                " The role needs GRANT USAGE ON SCHEMA {schema} TO {role} and GRANT SELECT ON {schema}.{quoted} TO {role}, \
-                 and BYPASSRLS if the table has row security."
-            ),
-            "55P03" => " Another session has locked the table. See pg_locks.".to_owned(),
-            _ => String::new(),
-        };
-        // Only a race lets a query that the source has written name something that does not exist.
-        let is_own_query = table.condition.is_none() && !table.from.starts_with('(');
-        let is_race = is_own_query && matches!(failure.code(), "42P01" | "42703" | "3F000");
-        let is_own =
-            !failure.code().is_empty() && !failure.is_retriable() || failure.code() == "55P03";
-        let message = format!("cannot copy {name}: {failure}{advice}");
-        let error = if is_race || failure.is_retriable() {
-            Error::retriable(message)
-        } else {
-            Error::fatal(message)
-        };
-        Obstacle {
-            table: is_own.then_some(table.oid),
-            error,
-            is_race,
-        }
-    }
-}
-
-impl From<Error> for Obstacle {
-    fn from(error: Error) -> Obstacle {
-        Obstacle {
-            table: None,
-            error,
-            is_race: false,
-        }
-    }
-}
-
-/// A table that `ALTER TABLE` or `TRUNCATE` has rewritten looks empty to an older snapshot, and a query sees the
-/// present names and partitions. The locks keep them, and the check finds a change between the snapshot and the locks.
-async fn lock<E: Env>(
-    task: &Task<E>,
-    session: &mut Connection,
-    survey: &Survey,
-    tables: &VecDeque<Listed>,
-    wait_ms: i64,
-) -> Result<(), Obstacle> {
-    session
-        .query(&format!("SET LOCAL lock_timeout = {wait_ms}"))
-        .await
-        .map_err(Error::from)?;
-    for table in tables {
-        let (class, leaves) = (
-            &survey.classes[&table.oid],
-            &survey.tables[&table.oid].shape.leaves,
-        );
-        let leaves = Vec::from_iter(leaves.keys().map(u32::to_string)).join(",");
-        // Unlike LOCK TABLE, a query is content with the privilege for one column.
-        let sql = format!(
-            "SELECT FROM {} LIMIT 0; \
-             SELECT FROM pg_class WHERE oid = ANY('{{{leaves}}}') AND (relfilenode IS DISTINCT FROM pg_relation_filenode(oid) \
-               OR oid <> {oid} AND {oid} NOT IN (SELECT relid FROM pg_partition_ancestors(oid))) \
-             UNION ALL SELECT WHERE to_regclass({}) <> {oid} \
-             UNION ALL SELECT FROM pg_attribute WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped \
-               AND (pg_identify_object_as_address('pg_class'::regclass, attrelid, attnum)).object_names[3] IS DISTINCT FROM attname",
-            class.only(),
-            literal(&class.quoted()),
-            oid = table.oid,
-        );
-        let changed = session
-            .query(&sql)
-            .await
-            .map_err(|it| Obstacle::of(task, table, it))?;
-        if !changed.is_empty() {
-            let error = Error::retriable(format_args!(
-                "{} was altered while its snapshot started",
-                class.full_name()
-            ));
-            return Err(Obstacle {
-                table: Some(table.oid),
-                error,
-                is_race: true,
-            });
-        }
-    }
-    Ok(())
-}
-
-/// The key behind which a snapshot can go on. Without one, the table is copied again.
-fn ordered_key(table: &Table) -> &[usize] {
-    let (key, columns) = (&table.definition.key, &table.definition.columns);
-    if key.iter().all(|it| columns[*it].is_comparable) {
-        key
-    } else {
-        &[]
-    }
-}
-
-fn key(table: &Table, row: &[u8]) -> Result<Vec<(String, u32, String)>> {
-    let tuple = Tuple::of_data_row(row)?;
-    let part = |position: &usize| {
-        let (Cell::Text(text), column) = (
-            tuple.clone().nth(*position)?,
-            &table.definition.columns[*position],
-        ) else {
-            return None;
-        };
-        Some((
-            column.name.clone(),
-            column.type_oid,
-            str::from_utf8(text).ok()?.to_owned(),
-        ))
-    };
-    Ok(ordered_key(table)
+fn describes(entry: &Entry, table: &Table) -> bool {
+    let (definition, shape) = (&table.definition, &entry.shape);
+    let columns = definition
+        .columns
         .iter()
-        .map(part)
-        .collect::<Option<_>>()
-        .unwrap_or_default())
+        .map(|it| (it.number, &it.name, it.type_oid));
+    entry.name == format!("{}.{}", definition.schema, definition.name)
+        && columns.eq(shape
+            .columns
+            .iter()
+            .map(|it| (it.number, &it.name, it.type_oid)))
+        && (definition
+            .key
+            .iter()
+            .map(|it| definition.columns[*it].number))
+        .eq(shape.key.iter().copied())
 }

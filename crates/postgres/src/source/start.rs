@@ -1,14 +1,13 @@
-//! Opens a task: checks the server and the slot against the offset, creates what is missing, and begins or resumes
-//! the first snapshot.
+//! Opens a task: checks the server and the slot against the offset, creates what is missing, and notes which tables
+//! need their first snapshot.
 
 use connect::{Env, Error, Result};
 
 use super::ledger::Want;
-use super::offset::{Offset, Progress};
+use super::offset::Offset;
 use super::slot::{self, Found};
-use super::snapshot::{self, Snapshot};
 use super::watch::Watch;
-use super::{Phase, Task, drift, explain_queries, history, publication, repeat, survey};
+use super::{Phase, Task, drift, explain_queries, history, publication, survey};
 use crate::pgoutput::Lsn;
 use crate::wire::{Connection, Purpose, identifier, literal};
 
@@ -28,27 +27,34 @@ pub(super) async fn open<E: Env>(task: &mut Task<E>, has_offset: bool) -> Result
     let mut watch = Watch::default();
     let (start, exported) = match (prepared, &mut replication) {
         (Prepared::Resumed, _) => {
-            return explain_queries(&context, resume(task, session, watch)).await;
+            explain_queries(&context, resume(task, &mut session, &mut watch)).await?;
+            if let Some(replication) = replication {
+                replication.close().await;
+            }
+            return Ok(Phase::first(task, watch, session, None).await);
         }
         (Prepared::NewSlot, Some(replication)) => {
-            explain_queries(&context, watch.extend(task, &mut session, true)).await?;
+            explain_queries(&context, watch.maintain(task, &mut session)).await?;
             let (start, exported) =
                 slot::create(&context, &mut task.options, &mut session, replication).await?;
             (Some(start), Some(exported))
         }
         (Prepared::OldSlot(start), _) => {
-            explain_queries(&context, watch.extend(task, &mut session, true)).await?;
+            explain_queries(&context, watch.maintain(task, &mut session)).await?;
             (Some(start), None)
         }
         _ => (None, None),
     };
-    let snapshot =
-        explain_queries(&context, begin(task, session, &mut watch, start, exported)).await?;
+    explain_queries(
+        &context,
+        begin(task, &mut session, &mut watch, start, exported),
+    )
+    .await?;
     // The temporary slot of a trial ends with its session.
     if let Some(session) = replication.take_if(|_| !context.is_trial()) {
         session.close().await;
     }
-    Ok(Phase::first(snapshot, watch, replication))
+    Ok(Phase::first(task, watch, session, replication).await)
 }
 
 enum Prepared {
@@ -128,11 +134,11 @@ async fn prepare<E: Env>(
 /// Starts at a slot's position, with the tables as its snapshot shows them.
 async fn begin<E: Env>(
     task: &mut Task<E>,
-    mut session: Connection,
+    session: &mut Connection,
     watch: &mut Watch,
     start: Option<Lsn>,
     exported: Option<String>,
-) -> Result<Option<Snapshot>> {
+) -> Result<()> {
     let import = exported
         .as_ref()
         .map(|name| format!("SET TRANSACTION SNAPSHOT {}", literal(name)));
@@ -143,67 +149,47 @@ async fn begin<E: Env>(
             import.unwrap_or_default()
         ))
         .await?;
-    let survey = task.survey(&mut session).await?;
+    let survey = task.survey(session).await?;
+    session.query("COMMIT").await?;
     task.offset = Offset {
         position: (start.unwrap_or(survey.wal_end), 0),
-        snapshot: task.options.snapshots.at_first.then(Progress::default),
         history: task.offset.history.take(),
         ..Offset::default()
     };
-    // Entries remain only if a lost slot is replaced.
+    let options = &task.options;
+    drift::adopt(&mut task.ledger, &mut task.offset, options, &survey);
     for oid in task.ledger.select(|it| !it.is_gone) {
-        task.ledger.edit(oid, |it| it.keep_surplus("The slot was lost, and the topic keeps the rows that were deleted until the new one."));
+        task.ledger.edit(oid, |entry| {
+            (entry.is_deferred, entry.covered) = (false, None);
+            entry.wanted = options.copies(&entry.name).then(Want::first);
+            // An entry has records only if a lost slot is replaced.
+            if !entry.written.is_empty() {
+                entry.keep_surplus(options, "The slot was lost, and the topic keeps the rows that were deleted until the new one.");
+            }
+        });
     }
-    drift::adopt(&mut task.ledger, &mut task.offset, &task.options, &survey);
-    watch.report(task, &survey)?;
     task.has_publication = survey.publication.oid != 0;
-    if task.offset.snapshot.is_none() {
-        session.close().await;
-        return Ok(None);
-    }
-    let tables = repeat::remaining(task, &Progress::default());
-    let mut snapshot = Snapshot::new(task, session, &survey, tables, Progress::default())
-        .await
-        .map_err(|it| it.error)?;
-    if exported.is_none() {
-        snapshot::cover(task, &mut snapshot, &survey).await?;
-    }
-    Ok(Some(snapshot))
+    watch.report(task, &survey)
 }
 
 async fn resume<E: Env>(
     task: &mut Task<E>,
-    mut session: Connection,
-    mut watch: Watch,
-) -> Result<Phase> {
-    if task.options.streams || task.offset.snapshot.is_some() {
-        watch.survey(task, &mut session, true).await?;
+    session: &mut Connection,
+    watch: &mut Watch,
+) -> Result<()> {
+    if task.options.streams || task.is_copying_alone() {
+        watch.survey(task, session, true).await?;
     }
-    let Some(progress) = task.offset.snapshot.clone() else {
-        session.close().await;
-        for oid in task.ledger.select(|it| {
-            task.options.snapshots.at_each_start
-                && !it.is_gone
-                && it.copying.is_none()
-                && task.options.copies(&it.name)
-        }) {
-            let cause = "The setting snapshot.mode is always.".to_owned();
+    let options = &task.options;
+    if options.snapshots.at_each_start {
+        for oid in task
+            .ledger
+            .select(|it| !it.is_gone && !it.awaits_all_rows() && options.copies(&it.name))
+        {
             task.ledger.edit(oid, |it| {
-                it.want(Want {
-                    cause,
-                    condition: None,
-                    is_ordered: true,
-                })
+                it.want(Want::ordered("The setting snapshot.mode is always.", None))
             });
         }
-        return Ok(Phase::first(None, watch, None));
-    };
-    session.query(survey::BEGIN).await?;
-    let survey = task.survey(&mut session).await?;
-    let tables = repeat::remaining(task, &progress);
-    let mut snapshot = Snapshot::new(task, session, &survey, tables, progress)
-        .await
-        .map_err(|it| it.error)?;
-    snapshot::cover(task, &mut snapshot, &survey).await?;
-    Ok(Phase::first(Some(snapshot), watch, None))
+    }
+    Ok(())
 }

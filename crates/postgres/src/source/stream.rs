@@ -8,8 +8,8 @@ use postgres_protocol::message::backend::COPY_DATA_TAG;
 
 use super::changes::Changes;
 use super::markers::Heartbeat;
-use super::offset::Repeat;
-use super::repeat::{self, Repeats};
+use super::repeat::{Repeats, TURN};
+use super::requests::Requests;
 use super::slot::{self, WAL_END};
 use super::visibility::Visibility;
 use super::watch::Watch;
@@ -38,13 +38,11 @@ pub(super) struct Stream {
     session: Connection,
     changes: Changes,
     repeats: Repeats,
+    requests: Requests,
     heartbeat: Heartbeat,
     /// The server may forget the transactions that commit before this.
     confirmed: Lsn,
-    /// Whether the session has passed deferred changes, or will.
-    defers: bool,
-    /// Whether a running snapshot has the next poll.
-    is_snapshots_turn: bool,
+    turn: Turn,
     is_standby: bool,
     /// An end of the WAL that the stream has not reached, and when it was the end.
     behind: Option<(Lsn, Mono)>,
@@ -54,6 +52,13 @@ pub(super) struct Stream {
     next_slot_check: Mono,
     next_read: Mono,
     silent_since: Option<Mono>,
+}
+
+/// Whose turn it is while there are snapshots, and when it ends.
+#[derive(Clone, Copy)]
+enum Turn {
+    Changes(Mono),
+    Snapshots(Mono),
 }
 
 impl Stream {
@@ -67,11 +72,11 @@ impl Stream {
         Ok(Stream {
             session,
             changes,
-            repeats: Repeats::default(),
+            repeats: Repeats::new(&task.ledger, false),
+            requests: Requests::default(),
             heartbeat: Heartbeat::default(),
             confirmed,
-            defers: is_copying(task),
-            is_snapshots_turn: false,
+            turn: Turn::Changes(Mono(0)),
             is_standby: false,
             behind: None,
             delay: Duration::ZERO,
@@ -86,21 +91,16 @@ impl Stream {
     pub async fn poll<E: Env>(&mut self, task: &mut Task<E>, batch: &mut Batch) -> Result<()> {
         let context = task.context.clone();
         if task.now() >= self.next_tick {
+            self.requests.take(task, batch);
             super::explain_queries(&context, self.tick(task)).await?;
             self.next_tick = task.now().after(TICK);
         }
         self.heartbeat.beat(task, batch).await;
-        self.is_snapshots_turn = self.repeats.is_copying() && !self.is_snapshots_turn;
-        if self.is_snapshots_turn {
-            self.repeats.poll(task, batch).await?;
-        }
-        if std::mem::replace(&mut self.defers, is_copying(task)) && !self.defers {
-            repeat::finish(task);
-            if task.offset.repeat.is_some() {
-                super::explain_queries(&context, self.rewind(task)).await?;
+        match self.take_turn(task) {
+            Turn::Changes(_) => super::explain_queries(&context, self.read(task, batch)).await?,
+            Turn::Snapshots(end) => {
+                super::explain_queries(&context, self.copy(task, end, batch)).await?
             }
-        } else if !self.is_snapshots_turn {
-            super::explain_queries(&context, self.read(task, batch)).await?;
         }
         self.behind
             .take_if(|(end, _)| task.offset.position.0 >= *end);
@@ -122,7 +122,7 @@ impl Stream {
         Ok(())
     }
 
-    pub async fn close(self) {
+    pub async fn close(mut self) {
         self.session.close().await;
         self.changes.catalog.close().await;
         self.repeats.close().await;
@@ -164,33 +164,74 @@ impl Stream {
             session.close().await;
         }
         watch.tick(task, catalog, &visibility, wal_end).await?;
-        self.repeats.tick(task, catalog, watch, unseen).await
+        self.repeats.tick(task, catalog, watch).await
     }
 
-    /// Starts the stream again before the deferred changes.
-    async fn rewind<E: Env>(&mut self, task: &mut Task<E>) -> Result<()> {
-        self.session.close_and_wait().await?;
-        self.changes.transaction = None;
-        (self.session, _) = replicate(task, &mut self.changes, None).await?;
+    /// The changes have a turn between any two turns of the snapshots.
+    fn take_turn<E: Env>(&mut self, task: &Task<E>) -> Turn {
+        let now = task.now();
+        let is_due = self
+            .repeats
+            .due_at(&task.offset)
+            .is_some_and(|it| now >= it);
+        self.turn = match self.turn {
+            Turn::Snapshots(end) if self.repeats.holds_up_stream() || is_due && now < end => {
+                Turn::Snapshots(end)
+            }
+            Turn::Snapshots(_) => Turn::Changes(now.after(TURN)),
+            Turn::Changes(end) if is_due && now >= end => Turn::Snapshots(now.after(TURN)),
+            turn @ Turn::Changes(_) => turn,
+        };
+        self.turn
+    }
+
+    /// Adds rows of a snapshot to `batch`. At its end, the stream starts again before the deferred changes.
+    async fn copy<E: Env>(
+        &mut self,
+        task: &mut Task<E>,
+        turn_end: Mono,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let Changes { watch, unseen, .. } = &mut self.changes;
+        self.repeats
+            .poll(task, watch, unseen, turn_end, batch)
+            .await?;
+        if task.offset.snapshot.is_none() && task.offset.deferred.is_some() {
+            self.session.close_and_wait().await?;
+            self.changes.transaction = None;
+            (self.session, _) = replicate(task, &mut self.changes, None).await?;
+        }
         Ok(())
     }
 
     async fn read<E: Env>(&mut self, task: &mut Task<E>, batch: &mut Batch) -> Result<()> {
-        let clock = task.context.env().clock().clone();
-        let waits = !self.repeats.is_copying();
-        if waits && clock.mono() < self.next_read {
+        let (clock, due_at) = (
+            task.context.env().clock().clone(),
+            self.repeats.due_at(&task.offset),
+        );
+        if due_at.is_none() && clock.mono() < self.next_read {
             clock.sleep_until(self.next_read).await;
         }
+        // A stream that keeps up ends its turn with the last change that has arrived.
+        let is_late = self
+            .behind
+            .is_some_and(|(_, at)| clock.mono().since(at) > TICK);
+        let turn_end = match self.turn {
+            Turn::Changes(end) if is_late => end,
+            _ => Mono(0),
+        };
         let deadline = self.next_tick.min(clock.mono().after(POLL_TIME));
+        let deadline = due_at.map_or(deadline, |it| it.max(turn_end).min(deadline));
         let (mut bytes, mut received_us, mut commit_us) = (0, task.now_us(), None);
         while !is_full(batch, bytes) {
             let Some(frame) = self.session.buffered().map_err(|it| explain(task, it))? else {
-                if waits && is_empty(batch) && clock.mono() < deadline {
+                if is_empty(batch) && clock.mono() < deadline {
                     if !fill_until(&task.context, &mut self.session, deadline).await? {
                         break;
                     }
                 } else if !self.session.fill_at_once().await? {
-                    self.next_read = clock.mono().after(LINGER);
+                    (self.next_read, self.turn) =
+                        (clock.mono().after(LINGER), Turn::Changes(turn_end));
                     break;
                 }
                 received_us = task.now_us();
@@ -207,7 +248,8 @@ impl Stream {
                 (b'w', lsn) => {
                     let (_wal_end, _send_time) = (reader.u64()?, reader.u64()?);
                     let message = frame.body.slice_ref(reader.0);
-                    self.changes
+                    bytes += self
+                        .changes
                         .apply(task, &message, lsn, received_us, batch)
                         .await?;
                     commit_us = self
@@ -286,16 +328,6 @@ impl Stream {
     }
 }
 
-fn is_copying<E: Env>(task: &Task<E>) -> bool {
-    matches!(
-        task.offset.repeat,
-        Some(Repeat {
-            progress: Some(_),
-            ..
-        })
-    )
-}
-
 /// Returns a session that streams from the floor of the offset, and the position of the slot.
 async fn replicate<E: Env>(
     task: &mut Task<E>,
@@ -321,11 +353,15 @@ async fn replicate<E: Env>(
             .continuing(options, Some(offset))?;
     }
     slot::provide_failover(&task.context, options, &slot, &mut session).await?;
-    // The slot of a restored server is before the last commit that the connector has read, so that can be compared.
+    // A restored server has the slot from before the restore, so the stream can show what it has in place of the last
+    // commit that the connector has read, and of the quiet stretch behind that.
     changes.expected = offset.last_commit.filter(|(lsn, _)| *lsn >= slot.confirmed);
-    let start = changes
-        .expected
-        .map_or(offset.floor(), |(lsn, _)| lsn.min(offset.floor()));
+    let checked = [changes.expected.map(|(lsn, _)| lsn), offset.quiet_from];
+    let start = checked
+        .into_iter()
+        .flatten()
+        .fold(offset.floor(), Lsn::min)
+        .max(slot.confirmed);
     // Commands of replication have no escapes with backslashes.
     let publication = identifier(&options.publication).replace('\'', "''");
     let origin = match task.context.settings().optional("slot.stream.params") {
@@ -346,6 +382,7 @@ async fn replicate<E: Env>(
     if response.map_err(|it| explain(task, it))?.tag != COPY_BOTH_RESPONSE_TAG {
         return Err(Malformed.into());
     }
+    task.offset.quiet_from.get_or_insert(task.offset.position.0);
     Ok((session, slot.confirmed))
 }
 

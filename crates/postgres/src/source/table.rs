@@ -26,7 +26,7 @@ pub(super) struct Table {
     pub key_form: Vec<KeyPart>,
     /// Whether the ledger knows that the topic has records of this table.
     pub has_written: bool,
-    /// Whether the old row of a change has all columns of the key, or the ledger knows that it has not.
+    /// Whether the old row of a change has all columns of the key.
     pub has_old_keys: bool,
     /// One for each column.
     fields: Vec<Field>,

@@ -289,12 +289,11 @@ async fn probe(
     Ok(probes)
 }
 
-/// The row of a query, or `None` if a lock, a privilege or a newer change of the table prevents it.
-pub(super) async fn attempt(session: &mut Connection, sql: &str) -> Result<Option<Row>> {
+/// The row of a query, or `None` if a lock, a privilege or a newer change of the table prevents it. A migration
+/// waits for the query, so it has less than a second.
+async fn attempt(session: &mut Connection, sql: &str) -> Result<Option<Row>> {
     match session
-        .query(&format!(
-            "SET LOCAL lock_timeout = '1s'; SET LOCAL statement_timeout = '4s'; {sql}"
-        ))
+        .query(&format!("SET LOCAL statement_timeout = '900ms'; {sql}"))
         .await
     {
         Ok(mut rows) => Ok(rows.pop()),
