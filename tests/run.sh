@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving links objects azure tiers connect connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
+parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving links objects azure tiers connect connect-converters connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
 [ "$*" != sample ] || set -- kill transactions tools cluster-sample security monitoring console schemas packages backup moving-sample links-sample objects tiers-sample viewer streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
 for name in ${*:-$parts}; do
     case $name in
@@ -83,6 +83,7 @@ for name in ${*:-$parts}; do
         tiers) part tiers python_part tiers tests/tiers/tiers.py ;;
         tiers-sample) part tiers-sample python_part tiers-sample tests/tiers/tiers.py --sample ;;
         connect) part connect python_part connect tests/connect/worker.py ;;
+        connect-converters) part connect-converters python_part connect-converters tests/connect/converters.py ;;
         connect-sinks) part connect-sinks python_part connect-sinks tests/connect/sinks.py ;;
         connect-sinks-sample) part connect-sinks-sample python_part connect-sinks-sample tests/connect/sinks.py --sample ;;
         postgres) part postgres python_part postgres tests/connect/postgres.py ;;

@@ -164,7 +164,8 @@ DIFFERENCES = {
     "create": TASKS,
     "create with PUT": TASKS,
     "restart with tasks": ("only tasks run, so the connector itself stays RUNNING", same(lambda body: body | {"connector": None})),
-    "loggers": ("there is no /admin/loggers", lambda _, ours: ours[0] == 404),
+    "source offsets": ("an offset also identifies the file", same(lambda body: [(it["partition"], it["offset"]["position"]) for it in body["offsets"]])),
+    "loggers": ("the default level is INFO", same(lambda body: body | {"level": None})),
 }
 
 

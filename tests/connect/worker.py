@@ -12,6 +12,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import rest
+import rotation
+import worker_secrets
 from support import LIMIT, ROOT, Broker, Results, Worker, program, until
 
 TEXT = {"key.converter": "StringConverter", "value.converter": "StringConverter"}
@@ -95,8 +97,7 @@ def mistakes_are_refused_all_at_once(broker):
         (source(outside, "a"), ["--allow-path"]),
         (source(broker.folder / "link", "a"), ["--allow-path"]),
         (source(f"{broker.folder}/../{outside.name}", "a"), ["--allow-path"]),
-        (source(allowed, "${env:OTHER}"), ["1 error(s)", "--allow-env OTHER"]),
-        (source(allowed, f"${{file:{outside}:key}}"), ["--allow-path"]),
+        (source(allowed, "${env:SECRET}"), ["1 error(s)", "only in the settings for secrets and logins"]),
         (sink(allowed, "input-configs"), ["belongs to the workers"]),
     ]:
         status, body = worker.call("PUT", "/connectors/wrong/config", config)
@@ -105,6 +106,43 @@ def mistakes_are_refused_all_at_once(broker):
     assert worker.call("GET", "/connectors") == (200, [])
     assert worker.call("GET", "/connectors", headers={"Host": "shop.test"})[0] == 403
     assert worker.call("POST", "/connectors", {}, headers={"Origin": "http://shop.test"})[0] == 403
+
+
+def settings_that_java_ignores_are_warnings(broker: Broker) -> None:
+    worker, java = Worker(broker, "--group", "ignored").start(), "org.apache.kafka.connect.file.FileStreamSourceConnector"
+    config = source(broker.folder / "none.txt", "a", **{"connector.class": java, "name": "old", "batch.sise": "9", "api.token": PASSWORD})
+    body = worker.call("PUT", f"/connector-plugins/{java}/config/validate", config)[1]
+    warnings = {it["value"]["name"]: it["value"]["warnings"] for it in body["configs"] if "warnings" in it["value"]}
+    assert body["error_count"] == 0 and set(warnings) == {"batch.sise", "api.token"} and "batch.size?" in warnings["batch.sise"][0], warnings
+    assert PASSWORD not in json.dumps([body, worker.put("old", config)])
+    until("the warning in the log", lambda: "batch.sise" in worker.log.read_text())
+    for name in "transform", "producer.override.sasl.mechanism":
+        assert worker.call("PUT", "/connectors/old/config", config | {name: "a"})[0] == 400, name
+
+
+def a_binary_converter_gives_other_data_to_its_delegate(broker: Broker) -> None:
+    file, binary = broker.folder / "binary.json", {"value.converter": "io.debezium.converters.BinaryDataConverter"}
+    delegate = {"value.converter.delegate.converter.type": "JsonConverter", "value.converter.delegate.converter.type.schemas.enable": "false"}
+    for settings, code, words in (binary, 1, "takes only bytes"), (binary | delegate, 0, r'"value":"{\"task\":0'):
+        file.write_text(json.dumps({"connector.class": "Generator", "topic": "a", **settings}))
+        done = command("try", file, "-n", 1)
+        assert done.returncode == code and words in done.stdout, done
+
+
+def loggers_change_one_worker_or_all(broker: Broker) -> None:
+    one, other = (Worker(broker, "--group", "loggers").start() for _ in range(2))
+    name = "org.apache.kafka.connect"
+    assert one.call("PUT", "/admin/loggers/org.apache", {"level": "error"}) == (200, ["org.apache", "org.apache.kafka.clients", name])
+    one.put("quiet", sink(broker.folder / "quiet.txt", "none"))
+    assert other.call("GET", f"/admin/loggers/{name}") == (200, {"level": "INFO", "last_modified": None})
+    assert other.call("PUT", "/admin/loggers/root?scope=cluster", {"level": "DEBUG"})[0] == 204
+    until("the level on each worker", lambda: {it["level"] for it in one.call("GET", "/admin/loggers")[1].values()} == {"DEBUG"})
+    one.call("DELETE", "/connectors/quiet")
+    until("the log to go on", lambda: "deleted a connector" in one.log.read_text())
+    assert "stored the configuration" not in one.log.read_text()
+    refused = [("/root", {"level": "LOUD"}), ("/root", {}), ("/root?scope=world", {"level": "INFO"})]
+    assert [one.call("PUT", f"/admin/loggers{path}", body)[0] for path, body in refused] == [404, 400, 400]
+    assert one.call("GET", "/admin/loggers/none")[0] == 404
 
 
 def files_and_passwords_work(broker):
@@ -192,7 +230,12 @@ def unfit_topics_and_failed_tasks_are_found(broker: Broker) -> None:
 TESTS = [
     a_trial_shows_each_stage_and_commits_nothing,
     mistakes_are_refused_all_at_once,
+    settings_that_java_ignores_are_warnings,
+    a_binary_converter_gives_other_data_to_its_delegate,
+    loggers_change_one_worker_or_all,
     files_and_passwords_work,
+    *worker_secrets.TESTS,
+    *rotation.TESTS,
     bad_records_fail_a_sink_or_become_dead_letters,
     a_source_has_dead_letters_and_recovers_by_itself,
     a_sink_that_starts_at_the_end_loses_nothing_while_its_target_fails,

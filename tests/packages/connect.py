@@ -15,6 +15,7 @@ PAGE = (ROOT / "docs/operating/connect.md").read_text()
 [SECRETS] = re.findall(r"```bash\n(.*?)```", PAGE, re.DOTALL)
 IN_A_POD = re.findall(r"^kubectl -n events exec (?:-i )?ottla-0 -- (.*)", PAGE, re.MULTILINE)
 PROGRAM = "/usr/bin/ottla-connect"
+PASSWORD = "only-for-this-test"
 GENERATOR = {"connector.class": "Generator", "topic": "${env:CONNECT_TOPIC}", "count": "1", "key.converter": "StringConverter"}
 
 
@@ -57,12 +58,12 @@ def compose_service(site: Site, spec: dict, local: Callable[[str], str]) -> None
     [port] = spec["ports"]
     assert spec["entrypoint"] == [PROGRAM] and port["host_ip"] == "127.0.0.1"
     arguments = [site.ports(it.replace(f"0.0.0.0:{port['target']}", "127.0.0.1:9099")) for it in spec["command"]]
-    variables = {name: local(value) for name, value in spec["environment"].items()}
-    with running(site, [binary().with_name("ottla-connect"), *arguments], variables) as worker:
-        hosts = {"connect:8083": 200, "localhost:8083": 200, "192.0.2.1": 200, "example.org": 403}
-        assert {it: status(site, "/connectors", it) for it in hosts} == hosts
-        assert status(site, "/health", "example.org") == 200
-        copy_a_record(site, worker, {})
+    variables = spec["environment"] | {"OTTLA_BOOTSTRAP": local(spec["environment"]["OTTLA_BOOTSTRAP"])}
+    assert variables["XDG_CONFIG_HOME"].startswith(spec["volumes"][0]["target"] + "/"), "the key must outlast the container"
+    assert variables["OTTLA_CONNECT_PASSWORD"] == "" and "--allow-anonymous" not in arguments
+    with running(site, [binary().with_name("ottla-connect"), *arguments], variables | {"OTTLA_CONNECT_PASSWORD": PASSWORD}) as worker:
+        assert [status(site, it, "connect:8083") for it in ("/connectors", "/health")] == [401, 200]
+        copy_a_record(site, worker, {"OTTLA_CONNECT_URL": site.ports(f"http://admin:{PASSWORD}@127.0.0.1:9099")})
 
 
 def deployment(site: Site, objects: dict, local: Callable[[str], str]) -> None:
@@ -95,7 +96,8 @@ def deployment(site: Site, objects: dict, local: Callable[[str], str]) -> None:
 def running(site: Site, command: list, variables: dict[str, str]) -> Iterator[Node]:
     site.write("numbers.json", json.dumps(GENERATOR))
     (site.folder / "node-connect.log").unlink(missing_ok=True)
-    with Node(site, "connect", [*command, "numbers.json"], variables | {"CONNECT_TOPIC": "numbers"}) as worker:
+    own = {"CONNECT_TOPIC": "numbers", "XDG_CONFIG_HOME": str(site.folder.resolve() / "connect-config")}
+    with Node(site, "connect", [*command, "numbers.json"], variables | own) as worker:
         worker.until("the worker is ready", lambda: "is ready" in worker.log.read_text())
         yield worker
         worker.stop()

@@ -6,6 +6,7 @@
     reason = "tests with a real socket"
 )]
 
+mod formats;
 mod registry;
 
 use connect_data::{

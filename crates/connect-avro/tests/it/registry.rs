@@ -55,12 +55,14 @@ async fn answer(
     let found = match uri.path().split('/').collect::<Vec<_>>()[1..] {
         ["schemas", "ids", id] => {
             let found = contents.schemas.get(id.parse::<usize>().unwrap() - 1);
-            found.map(|(_, schema)| json!({"schema": schema.text()}))
+            found.map(|(_, schema)| json!({"schema": schema.text(), "schemaType": schema.format().to_string()}))
         }
         ["subjects", subject, ref rest @ ..] => {
             let body: Value = serde_json::from_str(&body).unwrap();
-            let schema =
-                Schema::parse(Format::Avro, body["schema"].as_str().unwrap(), &[]).unwrap();
+            let format = body["schemaType"]
+                .as_str()
+                .map_or(Format::Avro, |it| it.parse().unwrap());
+            let schema = Schema::parse(format, body["schema"].as_str().unwrap(), &[]).unwrap();
             let version = (subject.to_owned(), schema);
             if rest == ["versions"] && !contents.schemas.contains(&version) {
                 contents.schemas.push(version.clone());

@@ -30,9 +30,9 @@ objects:
 # Workers of Connect on port 8083, with TLS and a password. docs/operating/connect.md shows how to make their Secret.
 connect:
   replicas: 0
-  # The Secret with ca.pem, worker.pem, connect.properties, user, password and users. Default: RELEASE-connect.
+  # The Secret with ca.pem, worker.pem, connect.properties, key, user, password and users. Default: RELEASE-connect.
   secret: ""
-  # A Secret with variables. Connectors can use those that start with CONNECT_.
+  # A Secret with variables. Connectors can use those that start with CONNECT_ as passwords and logins.
   variablesSecret: ""
   # Required: the hosts that connectors may reach, such as [db.shop.svc, "*.amazonaws.com"], or [none].
   allowHosts: []

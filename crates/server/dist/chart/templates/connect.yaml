@@ -43,6 +43,7 @@ spec:
             - --listen=0.0.0.0:8083
             - --tls-config=/etc/ottla/config/tls.properties
             - --password-file=/etc/ottla/secret/users
+            - --key-file=/etc/ottla/secret/key
             - --allow-env=CONNECT_*
             {{- range .Values.connect.allowHosts }}
             - {{ printf "--allow-host=%s" . | quote }}

@@ -31,18 +31,22 @@ services:
     # The node syncs its logs before it ends.
     stop_grace_period: 2m
 
-  # `docker compose --profile connect up` adds a worker of Connect, with its REST API at localhost:8083.
+  # `OTTLA_CONNECT_PASSWORD=... docker compose --profile connect up` adds a worker of Connect, with its REST API at localhost:8083.
   connect:
     profiles: [connect]
     image: localhost/ottla:0.1.0
     entrypoint: [/usr/bin/ottla-connect]
-    # The API has no login, so it responds only to IP addresses, localhost and the names of --api-host.
-    # Connectors can use the volume, and each variable that starts with CONNECT_.
-    command: [run, "--listen=0.0.0.0:8083", --allow-anonymous, --api-host=connect, --allow-path=/var/lib/ottla, "--allow-env=CONNECT_*"]
+    # Connectors can use the volume. To give them a variable CONNECT_X, add it below, and add --allow-env=CONNECT_X@HOST here.
+    # The brokers have no login, so the worker runs only the connectors that it has signed.
+    command: [run, "--listen=0.0.0.0:8083", --signed-only, --allow-path=/var/lib/ottla, "--allow-env=CONNECT_*"]
     ports: ["127.0.0.1:8083:8083"]
     volumes: ["connect:/var/lib/ottla"]
     environment:
       OTTLA_BOOTSTRAP: ottla:19092
+      # The password of the API's user admin. The worker does not start without one.
+      OTTLA_CONNECT_PASSWORD: ${OTTLA_CONNECT_PASSWORD:-}
+      # The worker keeps the key of the stored secrets here, and no connector can read it.
+      XDG_CONFIG_HOME: /var/lib/ottla/.config
     depends_on:
       ottla: {condition: service_healthy}
     read_only: true
