@@ -7,6 +7,8 @@ use crate::{Bytes, ConsumerRecord, Data, Error, Record, Str};
 
 /// A converter that is still not ready after this many preparations has a bug.
 const PREPARATIONS_MAX: usize = 16;
+/// Only the event of a truncation has this header.
+pub(crate) const TRUNCATION_HEADER: &str = "__ottla.key";
 
 pub(crate) struct Pipeline {
     pub key: Named<dyn Converter>,
@@ -96,10 +98,13 @@ impl Pipeline {
     }
 
     pub async fn decode(&mut self, raw: &ConsumerRecord) -> Result<Record, Failure> {
-        let key = self
+        // In a compacted topic, the key of a truncation is empty instead of null.
+        let is_truncation = || raw.headers.iter().any(|it| it.key == TRUNCATION_HEADER);
+        let key = raw
             .key
-            .decode("KEY_CONVERTER", raw, raw.key.as_ref())
-            .await?;
+            .as_ref()
+            .filter(|it| !(it.is_empty() && is_truncation()));
+        let key = self.key.decode("KEY_CONVERTER", raw, key).await?;
         let value = self
             .value
             .decode("VALUE_CONVERTER", raw, raw.value.as_ref())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use env::Env;
 use futures_util::future::BoxFuture;
 
-use crate::{Context, Offset, Result, TopicPartition};
+use crate::{Context, Offset, Offsets, Result, TopicPartition};
 
 /// A place in each partition of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,7 @@ pub enum Place {
 pub(crate) trait Peers: Send + Sync {
     fn snapshot_requests(&self) -> BTreeMap<String, i64>;
     fn snapshot_source(&self, topic: &str) -> Option<String>;
+    fn stored_offsets(&self, connector: &str, field: &str) -> Offsets;
     fn request_snapshot<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<i64>>;
     fn offsets<'a>(
         &'a self,
@@ -35,6 +36,12 @@ impl<E: Env> Context<E> {
     /// For each topic, a number that grows whenever a sink asks for a new snapshot of it. It is read from memory.
     pub fn snapshot_requests(&self) -> BTreeMap<String, i64> {
         (self.peers().map(|it| it.snapshot_requests())).unwrap_or_default()
+    }
+
+    /// The stored offsets of this source whose partitions have `field`. Another program can leave requests for a running
+    /// task there. They are read from memory, so they can lack the task's last commits.
+    pub fn stored_offsets(&self, field: &str) -> Offsets {
+        (self.peers().map(|it| it.stored_offsets(self.name(), field))).unwrap_or_default()
     }
 
     /// The source of these workers that writes a topic, if it [repeats snapshots](crate::Source::repeats_snapshots).

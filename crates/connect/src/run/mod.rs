@@ -14,6 +14,7 @@ mod shared_topics;
 pub(crate) mod sink;
 pub(crate) mod source;
 mod supervisor;
+mod topics;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

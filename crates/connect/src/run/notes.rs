@@ -13,7 +13,7 @@ use crate::api::peers::Peers;
 use crate::kind::Role;
 use crate::store::{Notes, Skipped, Stored, Subject, TaskId};
 use crate::worker::Shared;
-use crate::{Context, Error, Offset, Place, Result, Str, TopicPartition, Trouble};
+use crate::{Context, Error, Offset, Offsets, Place, Result, Str, TopicPartition, Trouble};
 
 /// Lets a task use the calls of [`Peers`].
 pub(super) fn connect<E: Env>(shared: &Arc<Shared<E>>, context: &mut Context<E>) {
@@ -120,6 +120,10 @@ pub(super) async fn offsets<E: Env>(
 impl<E: Env> Peers for Shared<E> {
     fn snapshot_requests(&self) -> BTreeMap<String, i64> {
         self.statuses.read(|it| it.notes.requests.clone())
+    }
+
+    fn stored_offsets(&self, connector: &str, field: &str) -> Offsets {
+        self.offsets.read(|it| it.having(connector, field))
     }
 
     fn snapshot_source(&self, topic: &str) -> Option<String> {

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Mutex;
 
-use client::admin::NewTopic;
 use client::{Client, Codec, ErrorCode, ProducerRecord, TransactionError, TransactionalProducer};
 use env::{Clock, Either, Env, Spawner, race};
 use tokio::sync::mpsc;
@@ -23,6 +22,7 @@ use types::mutant;
 use super::dead_letters::{self, DeadLetters, Original};
 use super::progress::Counts;
 use super::supervisor::Assigned;
+use super::topics::Topics;
 use super::{lock, of_client, of_table, of_transaction, shared_topics};
 use crate::kind::{AnySource, SourceKind};
 use crate::pipeline::{Failure, Pipeline};
@@ -159,7 +159,7 @@ fn client<E: Env>(shared: &Shared<E>, settings: &Settings) -> Client<E> {
     let producer = &mut config.producer;
     producer.request_bytes_max = settings.int("producer.override.max.request.size") as usize;
     producer.batch_bytes = (producer.request_bytes_max / 4).min(256 << 10);
-    producer.buffer_bytes = (2 * producer.request_bytes_max).max(8 << 20);
+    producer.buffer_bytes = (producer.request_bytes_max + (1 << 20)).max(8 << 20);
     producer.codec = match settings.string("producer.override.compression.type") {
         "gzip" => Codec::Gzip,
         "snappy" => Codec::Snappy,
@@ -263,8 +263,7 @@ struct BatchConverter<'a, E: Env> {
     dead_letters: DeadLetters,
     plain: Option<Plain>,
     record_bytes_max: usize,
-    creation: TopicCreation,
-    existing: BTreeSet<Str>,
+    topics: Topics<'a, E>,
 }
 
 impl<'a, E: Env> BatchConverter<'a, E> {
@@ -278,8 +277,10 @@ impl<'a, E: Env> BatchConverter<'a, E> {
             plain: None,
             record_bytes_max: settings.int("producer.override.max.request.size") as usize
                 - FRAMING_BYTES,
-            creation: TopicCreation::new(settings).expect("the plan has checked the settings"),
-            existing: BTreeSet::new(),
+            topics: Topics::new(
+                shared,
+                TopicCreation::new(settings).expect("the plan has checked the settings"),
+            ),
         }
     }
 
@@ -323,11 +324,7 @@ impl<'a, E: Env> BatchConverter<'a, E> {
         }
         self.dead_letters.note_skipped(self.shared).await?;
         for name in &converted.topics {
-            if !self.existing.contains(name)
-                && let Some(topic) = self.creation.of(name)
-            {
-                self.ensure(topic).await?;
-            }
+            self.topics.provide(name).await?;
         }
         Ok(converted)
     }
@@ -356,13 +353,21 @@ impl<'a, E: Env> BatchConverter<'a, E> {
             topics.insert(topic.detached());
             *last_topic = Some(topic.clone());
         }
-        let record = self.pipeline.encode(record).await?;
+        let mut record = self.pipeline.encode(record).await?;
         let size = dead_letters::size(&record);
         if size > self.record_bytes_max {
-            let message = format!(
-                "it has {size} bytes; raise producer.override.max.request.size and the topic's max.message.bytes"
-            );
+            let message = format!("it has {size} bytes; raise producer.override.max.request.size");
             return Err(self.failure("KAFKA_PRODUCE", Error::bad_record(message)));
+        }
+        if Topics::<E>::may_refuse(&record, size + FRAMING_BYTES) {
+            let fitted = self.topics.fit(
+                &mut record,
+                size + FRAMING_BYTES,
+                self.record_bytes_max + FRAMING_BYTES,
+            );
+            Box::pin(fitted)
+                .await
+                .map_err(|it| self.failure("KAFKA_PRODUCE", it))?;
         }
         Ok(Some(record))
     }
@@ -389,19 +394,8 @@ impl<'a, E: Env> BatchConverter<'a, E> {
             .extend(self.dead_letters.handle(original, failure, bytes_max)?);
         converted.counts.bad_records += 1;
         match self.dead_letters.topic.clone() {
-            Some(topic) => self.ensure(topic).await,
+            Some(topic) => self.topics.ensure(topic).await,
             None => Ok(()),
         }
-    }
-
-    async fn ensure(&mut self, topic: NewTopic) -> Result<()> {
-        if !self.existing.contains(&topic.name) {
-            let created = self.shared.ensure_topic(&topic).await;
-            created.map_err(|it| {
-                of_client(it).context(format!("cannot create the topic {}", topic.name))
-            })?;
-            self.existing.insert(topic.name);
-        }
-        Ok(())
     }
 }

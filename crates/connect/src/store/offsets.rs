@@ -18,6 +18,17 @@ impl SourceOffsets {
         self.0.get(connector).cloned().unwrap_or_default()
     }
 
+    /// The offsets of a connector whose partitions have `field`.
+    pub fn having(&self, connector: &str, field: &str) -> Offsets {
+        let (all, mut found) = (self.0.get(connector), Offsets::default());
+        for (partition, offset) in all.into_iter().flat_map(Offsets::iter) {
+            if partition.get(field).is_some() {
+                found.set(partition.clone(), offset.clone());
+            }
+        }
+        found
+    }
+
     /// The records that store `offsets`. A null removes an offset.
     pub fn records(topic: &Str, connector: &str, offsets: &Offsets) -> Vec<ProducerRecord> {
         let record = |(partition, offset): (&Json, &Json)| ProducerRecord {

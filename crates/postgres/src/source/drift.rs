@@ -438,3 +438,6 @@ fn keeps_values(old_type: u32, new_type: u32) -> bool {
 fn keeps_keys(old: &Attribute, new: &Attribute, is_retyped: bool) -> bool {
     !is_retyped && keeps_values(old.type_oid, new.type_oid) && new.labels.starts_with(&old.labels)
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,6 +11,8 @@ use crate::pgoutput::{Cell, Lsn, Old, Tuple};
 
 /// The header with PostgreSQL's texts of the values that their schemas cannot hold exactly, as a JSON object.
 const TEXTS_HEADER: &str = "__ottla.texts";
+/// The same for the old row of a table without a key, which a sink must find by all its values.
+const OLD_TEXTS_HEADER: &str = "__ottla.old.texts";
 /// The header of a truncation with the names of the key's fields, as a JSON array.
 const KEY_HEADER: &str = "__ottla.key";
 /// The header of the event from which on a topic gets all rows of its table. See [`Beginning`].
@@ -98,11 +100,13 @@ impl Events<'_> {
                     && old.is_whole
                     && self.table.shows_same(&old.tuple, new) => {}
             before => {
-                let before = before
-                    .filter(|(_, old)| old.is_whole)
-                    .map(|(before, _)| before.value);
+                let whole = before.filter(|(_, old)| old.is_whole);
+                let (before, losses) = whole.map(|(it, _)| (it.value, it.losses)).unzip();
                 let event = self.event("u", after.key, before, Some(after.value));
-                self.push(event, &after.losses);
+                self.push(
+                    self.with_old_texts(event, &losses.unwrap_or_default()),
+                    &after.losses,
+                );
             }
         }
     }
@@ -160,6 +164,7 @@ impl Events<'_> {
         if let Some(key) = new_key {
             event = event.with_header("__debezium.newkey", key);
         }
+        event = self.with_old_texts(event, &before.losses);
         before
             .losses
             .retain(|(position, ..)| self.table.key.contains(position));
@@ -179,15 +184,34 @@ impl Events<'_> {
         }
     }
 
+    fn with_old_texts(&self, record: Record, losses: &[(usize, Loss, String)]) -> Record {
+        match self.table.key.is_empty() {
+            true => self.with_texts(record, OLD_TEXTS_HEADER, losses),
+            false => record,
+        }
+    }
+
+    fn with_texts(
+        &self,
+        record: Record,
+        header: &'static str,
+        losses: &[(usize, Loss, String)],
+    ) -> Record {
+        let named = |(position, _, text): &(_, _, String)| {
+            Some((self.table.plain_field(*position)?, text.clone()))
+        };
+        match Vec::from_iter(losses.iter().filter_map(named)) {
+            texts if texts.is_empty() => record,
+            texts => record.with_header(
+                Str::from_static(header),
+                text(Json::from_iter(texts).to_string()),
+            ),
+        }
+    }
+
     fn push(&mut self, mut record: Record, losses: &[(usize, Loss, String)]) {
         if !losses.is_empty() {
-            let named = |(position, _, text): &(_, _, String)| {
-                Some((self.table.plain_field(*position)?, text.clone()))
-            };
-            if let texts @ [_, ..] = &Vec::from_iter(losses.iter().filter_map(named))[..] {
-                let json = Json::from_iter(texts.iter().cloned()).to_string();
-                record = record.with_header(Str::from_static(TEXTS_HEADER), text(json));
-            }
+            record = self.with_texts(record, TEXTS_HEADER, losses);
         }
         if !std::mem::replace(&mut self.table.has_written, true) {
             let topic = self.table.topic.to_string();
@@ -195,7 +219,7 @@ impl Events<'_> {
                 if !it.written.contains(&topic) {
                     it.written.push(topic);
                     // A change can come before the first row of the snapshot.
-                    if it.awaits_all_rows() {
+                    if it.awaits_all_rows() && !self.options.overrides(&it.name) {
                         *self.beginning = Some(Beginning::First);
                     }
                 }

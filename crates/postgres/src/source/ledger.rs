@@ -80,6 +80,9 @@ pub(super) struct Want {
     /// Whether a truncation comes before the rows, because the topic may have rows that the table lacks.
     #[serde(default)]
     pub clears: bool,
+    /// Whether a sink waits for its first event, so that an empty table needs one too.
+    #[serde(default)]
+    pub is_awaited: bool,
     /// It is there if the snapshot was interrupted. It goes on behind this key, or begins again if that is empty.
     #[serde(default)]
     pub done: Option<Key>,
@@ -257,6 +260,7 @@ impl Entry {
         };
         earlier.is_ordered |= want.is_ordered;
         earlier.clears |= want.clears;
+        earlier.is_awaited |= want.is_awaited;
         earlier.done = earlier.done.take().or(want.done).map(|_| Key::new());
         let both = earlier.condition.take().zip(want.condition);
         // OR binds least, and the new line ends a comment.
@@ -394,5 +398,133 @@ fn add_cause(doubt: &mut String, cause: &str) {
     if doubt.len() < DOUBT_BYTES_MAX && !doubt.contains(cause) {
         *doubt += if doubt.is_empty() { "" } else { " " };
         *doubt += cause;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{DEBEZIUM, entry, options, verdict};
+    use super::*;
+
+    fn some(condition: &str) -> Want {
+        Want::needed("Some.", Some(condition.to_owned()))
+    }
+
+    fn keyless() -> Entry {
+        let mut entry = entry();
+        entry.shape.key.clear();
+        entry
+    }
+
+    fn after(mut entry: Entry, wants: impl IntoIterator<Item = Want>) -> String {
+        wants.into_iter().for_each(|it| entry.want(it));
+        verdict(&entry)
+    }
+
+    #[test]
+    fn one_snapshot_serves_all_needs() {
+        let clearing = Want {
+            clears: true,
+            ..Want::needed("All.", None)
+        };
+        assert_eq!(
+            after(entry(), [some("a -- b"), some("c")]),
+            "rows where a -- b\nOR c"
+        );
+        assert_eq!(
+            after(entry(), [some("a"), Want::first(), some("c")]),
+            "rows"
+        );
+        assert_eq!(
+            after(entry(), [some("a"), clearing, Want::first()]),
+            "truncation and rows"
+        );
+        assert_eq!(
+            after(entry(), [some("a"), some(&"b".repeat(CONDITION_BYTES_MAX))]),
+            "rows"
+        );
+        assert_eq!(after(keyless(), [some("a")]), "rows");
+    }
+
+    #[test]
+    fn an_interrupted_snapshot_goes_on_unless_another_need_comes() {
+        let key = vec![("id".to_owned(), 23, "7".to_owned())];
+        let interrupted = |wanted| {
+            let mut entry = Entry {
+                copying: Some(Want::first()),
+                wanted,
+                ..entry()
+            };
+            entry.interrupt(Some(key.clone()));
+            entry
+        };
+        let done = |entry: Entry| entry.wanted.unwrap().done;
+        assert_eq!(done(interrupted(None)), Some(key.clone()));
+        assert_eq!(done(interrupted(Some(some("a")))), Some(Key::new()));
+        let mut entry = interrupted(None);
+        entry.want(some("a"));
+        assert_eq!(done(entry), Some(Key::new()));
+    }
+
+    #[test]
+    fn only_a_table_without_a_key_leaves_changes_to_its_snapshot() {
+        let first = |entry| Entry {
+            wanted: Some(Want::first()),
+            written: Vec::new(),
+            ..entry
+        };
+        assert!(first(keyless()).has_in_snapshot(9));
+        assert!(!first(entry()).has_in_snapshot(9));
+        let mut entry = Entry {
+            wanted: Some(Want::first()),
+            ..keyless()
+        };
+        assert!(!entry.has_in_snapshot(9), "the topic has the old rows");
+        (entry.copying, entry.covered) = (entry.wanted.take(), Some(("5:9:7".parse().unwrap(), 0)));
+        assert_eq!(
+            [6, 7, 9].map(|it| entry.has_in_snapshot(it)),
+            [true, false, false]
+        );
+        entry.interrupt(Some(Key::new()));
+        assert!(entry.has_in_snapshot(9), "the topic has only some rows");
+    }
+
+    #[test]
+    fn surplus_rows_are_replaced_if_the_settings_allow_it() {
+        let found = |settings, mut entry: Entry| {
+            entry.keep_surplus(&options(settings), "Why.");
+            verdict(&entry)
+        };
+        assert_eq!(found("", entry()), "truncation and rows");
+        let query = "snapshot.select.statement.overrides=public.t snapshot.select.statement.overrides.public.t=q";
+        for settings in [
+            DEBEZIUM,
+            "snapshot.mode=no_data",
+            "snapshot.repeat.mode=never",
+            query,
+        ] {
+            assert_eq!(found(settings, entry()), "surplus", "{settings}");
+        }
+        assert_eq!(
+            found(
+                DEBEZIUM,
+                Entry {
+                    written: Vec::new(),
+                    ..entry()
+                }
+            ),
+            ""
+        );
+    }
+
+    #[test]
+    fn a_doubt_has_each_cause_once_and_stays_short() {
+        let mut entry = entry();
+        ["One.", "Two.", "One."]
+            .iter()
+            .for_each(|it| entry.miss(it));
+        assert_eq!(entry.missing, "One. Two.");
+        (0..1000).for_each(|it| entry.miss(&format!("Cause {it}.")));
+        assert!(entry.missing.len() < DOUBT_BYTES_MAX + 20);
     }
 }

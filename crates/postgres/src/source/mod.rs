@@ -19,6 +19,8 @@ mod columns;
 mod drift;
 mod events;
 mod filter;
+#[cfg(test)]
+mod fixtures;
 mod format;
 mod history;
 mod keys;
@@ -114,6 +116,8 @@ impl<E: Env> Connector<E> for PostgresSource<E> {
     fn describe() -> Description {
         Description::new("PostgresSource", settings::definition())
             .alias("io.debezium.connector.postgresql.PostgresConnector")
+            // An update of a row of 16 MiB can have it twice, and in Base64.
+            .default("producer.override.max.request.size", "67108864")
     }
 
     fn check(settings: &Settings) -> Mistakes {

@@ -12,7 +12,6 @@ use super::mapping::Modes;
 use super::names::Names;
 use super::settings::{NAME_BYTES_MAX, OVERRIDES, PREFIX, SERVER_NAME, SIGNALS, SLOT, SNAPSHOT};
 use crate::database;
-use crate::sink::OFFSETS_TABLE;
 
 pub(super) struct Options {
     pub prefix: Str,
@@ -166,9 +165,9 @@ impl Options {
         }
     }
 
-    /// The offsets of a sink are never read, because storing their changes would change them again.
+    /// The tables in which a sink keeps its offsets are never read, because storing their changes would change them again.
     pub fn reads(&self, schema: &str, table: &str) -> bool {
-        table != OFFSETS_TABLE
+        !table.starts_with("ottla_connect_")
             && self.schemas.admits(schema)
             && self.tables.admits(&format!("{schema}.{table}"))
     }
@@ -189,7 +188,12 @@ impl Options {
 
     /// Whether a truncation and a snapshot would give the topic of `SCHEMA.TABLE` all its rows, and no others.
     pub fn can_clear(&self, table: &str) -> bool {
-        !self.skips("t") && self.copies(table) && !self.snapshots.queries.contains_key(table)
+        !self.skips("t") && self.copies(table) && !self.overrides(table)
+    }
+
+    /// Whether the snapshots of `SCHEMA.TABLE` have a user's query, which can leave out rows that changes have.
+    pub fn overrides(&self, table: &str) -> bool {
+        self.snapshots.queries.contains_key(table)
     }
 
     pub fn skips(&self, operation: &str) -> bool {

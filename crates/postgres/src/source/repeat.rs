@@ -685,3 +685,6 @@ async fn has_first_rows(session: &mut Connection, ledger: &Ledger, watch: &Watch
 fn key(oid: u32) -> String {
     format!("snapshot {oid}")
 }
+
+#[cfg(test)]
+mod tests;

@@ -62,14 +62,17 @@ impl Requests {
             task.ledger.edit(oid, |entry| {
                 entry.served = number(&entry.topic);
                 if task.options.copies(&entry.name) && task.options.snapshots.repeats {
-                    entry.want(Want::ordered("A sink has asked for a snapshot.", None));
+                    entry.want(Want {
+                        is_awaited: true,
+                        ..Want::ordered("A sink has asked for a snapshot.", None)
+                    });
                 }
             });
         }
     }
 }
 
-/// Whether a source with these settings serves the requests of sinks for all its topics. A transform can rename them.
+/// Whether a source with these settings serves the requests of sinks for all its topics. A router renames them.
 pub(super) fn are_served(config: &Config) -> bool {
     let value = |name| {
         config
@@ -81,7 +84,9 @@ pub(super) fn are_served(config: &Config) -> bool {
         "" | "initial" | "always" | "when_needed" | "exported"
     ) && value("snapshot.repeat.mode") != "never"
         && value("snapshot.include.collection.list").is_empty()
-        && value("transforms").is_empty()
+        && !config.iter().any(|(name, it)| {
+            name.starts_with("transforms.") && name.ends_with(".type") && it.contains("Router")
+        })
 }
 
 /// Checks the offset of a request.

@@ -274,7 +274,8 @@ impl Snapshot {
         }
         let clears = self.want.clears && !task.options.skips("t");
         task.ledger.edit(self.oid(), |entry| {
-            let has_surplus = self.want.clears || !entry.surplus.is_empty();
+            let has_surplus = (self.want.clears || !entry.surplus.is_empty())
+                && !task.options.overrides(&entry.name);
             self.beginning = Some(if has_surplus {
                 Beginning::First
             } else {
@@ -297,16 +298,13 @@ impl Snapshot {
             return false;
         };
         let is_written = entry.has_written_topic();
+        let is_empty = self.want.is_whole() && !self.is_resumed && !self.has_rows;
         let is_due = match self.want.is_announcement() {
             true => !is_written,
-            false => {
-                self.want.is_whole()
-                    && !self.is_resumed
-                    && !self.has_rows
-                    && (options.announces || is_written)
-            }
+            false => is_empty && (options.announces || is_written),
         };
         is_due && options.can_clear(&entry.name)
+            || is_empty && self.want.is_awaited && !options.overrides(&entry.name)
     }
 
     fn events<E: Env>(
