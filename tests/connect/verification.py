@@ -221,3 +221,36 @@ def repair_of_own_definitions(server: Postgres, _: Broker, worker: Worker) -> No
     counts = {it["copy"]: (it["state"], it["missing"], it["extra"], len(it["differences"])) for it in tables}
     assert counts == {"public.moods": ("repaired", 0, 1, 1), "public.numbers": ("repaired", 1100, 3000, 2), "public.users": ("repaired", 1, 1, 2)}, tables
     assert server.sql("own_copy", "TABLE moods") == ["ok|Ann"]
+
+
+@story
+def verify_odd_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
+    """No connector runs, the copy has another encoding, and the role may only read."""
+    wide = ", ".join(f"c{it} int DEFAULT {it}" for it in range(300))
+    tables = f"""CREATE DOMAIN number AS int; CREATE TABLE wide (id number PRIMARY KEY, {wide}); INSERT INTO wide (id) SELECT generate_series(1, 1500);
+    CREATE TABLE "O dd" ("K y" text PRIMARY KEY, v text); INSERT INTO "O dd" SELECT 'é' || n, 'ü' FROM generate_series(1, 1500) n;
+    CREATE TABLE heap (n int); ALTER TABLE heap REPLICA IDENTITY FULL; INSERT INTO heap SELECT generate_series(1, 20000) % 1000;
+    CREATE TABLE two (a int, b text, PRIMARY KEY (a, b)); INSERT INTO two SELECT n % 7, n FROM generate_series(1, 6000) n;
+    CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY HASH (id);
+    CREATE TABLE even PARTITION OF parts FOR VALUES WITH (MODULUS 2, REMAINDER 0); CREATE TABLE odd PARTITION OF parts FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+    INSERT INTO parts SELECT generate_series(1, 6000); GRANT SELECT ON ALL TABLES IN SCHEMA public TO auditor;"""
+    server.sql("postgres", f"CREATE USER auditor PASSWORD $${PASSWORD}$$; CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0")
+    server.create("unusual", f"{tables} CREATE PUBLICATION ottla_unusual FOR ALL TABLES WITH (publish_via_partition_root)")
+    server.sql("latin", tables)
+    sink = {"connector.class": "PostgresSink", "topics.regex": "unusual.*", "table.name.format": "${source.table}"} | server.login("latin")
+    files = {broker.folder / "unusual.json": source(server, "unusual"), broker.folder / "latin.json": sink}
+    for file, config in files.items():
+        file.write_text(json.dumps(config | {"database.user": "auditor"}))
+    done = worker.verify(*files, "--output", "json")
+    assert done.returncode == 0 and sum(it["rows"] for it in json.loads(done.stdout)) == 35000, done
+
+    server.sql(
+        "latin",
+        """UPDATE wide SET c299 = 0 WHERE id = 1400; DELETE FROM heap WHERE ctid = '(70,1)'; UPDATE "O dd" SET v = 'u' WHERE "K y" = 'é77';
+        DELETE FROM parts WHERE id = 5500; REVOKE SELECT ON two FROM auditor""",
+    )
+    done = worker.verify(*files, "--output", "json")
+    found = json.loads(done.stdout)
+    lines = ["wide different_row id=1400 c299", "heap missing_row", "O dd different_row K y=é77 v", "parts missing_row id=5500"]
+    assert named(found) == {f"{it} unconfirmed": 1 for it in lines} and "the workers have no connector unusual" in done.stdout, found
+    assert done.returncode == 3 and "permission denied for table two" in done.stdout, done
