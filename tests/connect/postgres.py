@@ -18,7 +18,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import source_changes  # noqa: F401
+import source_changes
+import source_rules  # noqa: F401
 import source_settings  # noqa: F401
 import verification  # noqa: F401
 from database import PASSWORD, Gate, Postgres
@@ -51,7 +52,7 @@ def capture(server: Postgres, *workers: Worker) -> list[list[Json]]:
     server.create("shop", (DEBEZIUM / "before.sql").read_text())
     config = source(server, "shop") | {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput"}
     for worker in workers:
-        worker.put("shop", config | {"skipped.operations": "none"})
+        worker.put("shop", config | {"skipped.operations": "none"} | ({} if isinstance(worker, JavaWorker) else {"unavailable.value.mode": "placeholder"}))
         wait(worker, "the snapshot", lambda worker=worker: worker.broker.lines("shop.public.until_here"))
     server.sql("shop", (DEBEZIUM / "changes.sql").read_text())
     for worker in workers:
@@ -200,7 +201,7 @@ def round_trip(server: Postgres, broker: Broker, worker: Worker) -> None:
     gate = Gate(server.port)
     gate.allow(30_000)
     quick = {"errors.retry.delay.max.ms": "500"}
-    worker.put("bank", source(server, "bank", gate.port, **quick))
+    worker.put("bank", source(server, "bank", gate.port, **quick, **{"incremental.snapshot.chunk.size": "100"}))
     worker.put("copy", sink(server, "bank_copy", topics, **quick, **{"table.name.format": "${source.table}"}))
     wait(worker, "the first rows", lambda: "snapshot_key" in offset(worker, "bank"))
     for fault in kill_worker, crash_server:
@@ -224,7 +225,7 @@ def round_trip(server: Postgres, broker: Broker, worker: Worker) -> None:
         wait_until_equal(worker, server, "bank", "bank_copy", table, "*")
 
     for topic in topics:
-        events = [it["payload"] for it in values(broker, topic)]
+        events = [it["payload"] for it in values(broker, topic) if it["payload"]["op"] != "t"]
         streamed = [(*map(int, json.loads(it["source"]["sequence"])),) for it in events if it["op"] != "r"]
         assert streamed and streamed == sorted(set(streamed)), f"{topic} has changes twice or out of order"
         copied = [json.dumps(next(it["after"][key] for key in ("id", "aid", "tid", "bid") if key in it["after"])) for it in events if it["op"] == "r"]
@@ -240,7 +241,7 @@ def large_transaction(server: Postgres, broker: Broker, worker: Worker) -> None:
     server.create("bulk", "CREATE TABLE t (id int PRIMARY KEY, filler text); CREATE TABLE other (n int)")
     gate = Gate(server.port)
     worker.put("bulk", source(server, "bulk", gate.port, **PLAIN_JSON, **{"table.include.list": "public.t", "publication.autocreate.mode": "filtered"}))
-    wait(worker, "the stream", lambda: "retained_bytes" in json.dumps(worker.tasks("bulk")))
+    wait(worker, "the empty table", lambda: values(broker, "bulk.public.t"))
     gate.allow(100_000)
     # The rows of a COPY share their LSNs.
     server.sql("bulk", "COPY t FROM STDIN;\n" + "".join(f"{n}\t{'x' * 100}\n" for n in range(3000)) + "\\.\n")
@@ -250,7 +251,7 @@ def large_transaction(server: Postgres, broker: Broker, worker: Worker) -> None:
     gate.allow()
     worker.start()
     wait(worker, "the commit", lambda: offset(worker, "bulk")["commit_lsn"] > halfway["commit_lsn"])
-    assert [it["after"]["id"] for it in values(broker, "bulk.public.t")] == list(range(3000))
+    assert [it["after"]["id"] for it in values(broker, "bulk.public.t")[1:]] == list(range(3000))
 
     [end] = server.sql("bulk", "INSERT INTO other VALUES (1); SELECT pg_current_wal_flush_lsn()")
     has_followed = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = 'ottla_bulk' AND confirmed_flush_lsn >= '{end}'"
@@ -310,15 +311,22 @@ def publications(server: Postgres, broker: Broker, worker: Worker) -> None:
         INSERT INTO t VALUES (1);""",
     )
     config = source(server, "parts", **PLAIN_JSON, **{"database.user": "owner", "database.password": "o\ufb03ce", "table.include.list": "public.t"})
-    status, body = worker.call("PUT", "/connectors/parts/config", config)
-    assert status == 400 and "public.keyless" in body["message"], body
-
-    config |= {"publication.autocreate.mode": "filtered", "publish.via.partition.root": "true"}
+    config |= {"table.include.list": "public.t,public.keyless", "publish.via.partition.root": "true"}
     worker.put("parts", config)
     wait(worker, "the snapshot", lambda: values(broker, "parts.public.t"))
     server.sql("parts", "UPDATE keyless SET n = 2; CREATE TABLE high PARTITION OF t FOR VALUES FROM (10) TO (20); UPDATE t SET id = 11")
     events = wait(worker, "the changes", lambda: (it := values(broker, "parts.public.t"))[2:] and it)
     assert [(it["op"], (it["after"] or it["before"])["id"]) for it in events] == [("r", 1), ("d", 1), ("c", 11)], events
+    assert "public.keyless: It has no replica identity" in troubles(worker, "parts")
+
+    # The server does not describe the table again under its new name.
+    worker.put("parts", config | {"table.include.list": "public.[tu]"})
+    server.sql("parts", "INSERT INTO t VALUES (2)")
+    source_changes.await_changes(worker, "parts.public.t", "r1 d1 c11 c2")
+    server.sql("parts", "ALTER TABLE t RENAME TO u")
+    source_changes.await_changes(worker, "parts.public.u", "r2 r11")
+    server.sql("parts", "INSERT INTO u VALUES (3)")
+    source_changes.await_changes(worker, "parts.public.u", "r2 r11 c3")
 
     status, body = worker.call("PUT", "/connectors/parts/config", config | {"publish.via.partition.root": "false"})
     assert status == 400 and "publish_via_partition_root = true" in body["message"], body

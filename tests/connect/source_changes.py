@@ -19,12 +19,13 @@ from stories import (
 from support import Broker, Worker, until
 
 QUICK = PLAIN_JSON | {"errors.retry.delay.max.ms": "300"}
+SKIPPING = QUICK | {"connector.class": "io.debezium.connector.postgresql.PostgresConnector"}
 SIGNALS = "CREATE TABLE signals (id serial PRIMARY KEY, type text, data text)"
 
 
 def changes(broker: Broker, topic: str) -> list[str]:
-    """Each event as its operation and its id."""
-    return [f"{it['op']}{(it['after'] or it['before'])['id']}" for it in values(broker, topic)]
+    """Each event as its operation and its id, if it has a row."""
+    return [f"{it['op']}{(it['after'] or it['before'] or {'id': ''})['id']}" for it in values(broker, topic)]
 
 
 def await_changes(worker: Worker, topic: str, expected: str) -> None:
@@ -47,31 +48,36 @@ def patch(worker: Worker, name: str, partition: dict, value: dict | None) -> Non
 
 @story
 def added_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
-    """A table is copied beside the stream, also across a kill. Its changes wait for its rows, and none comes twice."""
+    """A table is copied beside the stream, and goes on behind its last key after a lock and a kill. No row comes twice."""
     server.create(
         "grow",
         f"""CREATE TABLE small (id int PRIMARY KEY); CREATE TABLE big (id int PRIMARY KEY, filler text); {SIGNALS};
         INSERT INTO big SELECT generate_series(1, 1500), repeat('x', 500); CREATE PUBLICATION ottla_grow FOR TABLE small, signals""",
     )
     gate = Gate(server.port)
-    worker.put("grow", source(server, "grow", gate.port, **QUICK, **{"signal.data.collection": "public.signals"}))
-    await_stream(worker, "grow")
+    worker.put("grow", source(server, "grow", gate.port, **QUICK, **{"signal.data.collection": "public.signals", "incremental.snapshot.chunk.size": "50"}))
+    await_changes(worker, "grow.public.small", "t")
     gate.allow(250_000)
     server.sql("grow", "ALTER PUBLICATION ottla_grow ADD TABLE big")
-    wait(worker, "the first rows", lambda: values(broker, "grow.public.big"))
-    server.sql("grow", "DELETE FROM big WHERE id = 1; UPDATE big SET filler = '' WHERE id = 1500; INSERT INTO small VALUES (1)")
-    await_changes(worker, "grow.public.small", "c1")
-    assert "d1" not in changes(broker, "grow.public.big") and worker.tasks("grow")[0]["lag_ms"] > 0
-    worker.kill()
+    wait(worker, "the first rows", lambda: values(broker, "grow.public.big") and gate.is_holding)
+    server.sql("grow", "DELETE FROM big WHERE id = 1; UPDATE big SET filler = '' WHERE id = 1500")
+    migration = Session(server, "grow")
+    migration("BEGIN; LOCK TABLE big")
     gate.allow()
+    server.sql("grow", "INSERT INTO small VALUES (1)")
+    await_changes(worker, "grow.public.small", "t c1")
+    early = changes(broker, "grow.public.big")
+    assert early[-2:] == ["d1", "u1500"] and worker.tasks("grow")[0]["lag_ms"] > 0, early
+    worker.kill()
+    migration.close()
     worker.start()
-    await_changes(worker, "grow.public.big", " ".join(f"r{n}" for n in range(1, 1501)) + " d1 u1500")
+    await_changes(worker, "grow.public.big", " ".join(early + [f"r{n}" for n in range(len(early) - 1, 1501)]))
     assert values(broker, "grow.public.big")[0]["source"]["snapshot"] == "incremental"
 
     request = {"data-collections": ["public.b.*"], "additional-conditions": [{"data-collection": "public.big", "filter": "id = 7"}]}
     server.sql("grow", f"INSERT INTO signals (type, data) VALUES ('execute-snapshot', '{json.dumps(request)}'); INSERT INTO small VALUES (2)")
     wait(worker, "the row", lambda: changes(broker, "grow.public.big")[1502:] == ["r7"])
-    await_changes(worker, "grow.public.small", "c1 c2")
+    await_changes(worker, "grow.public.small", "t c1 c2")
     assert not troubles(worker, "grow")
     server.sql("grow", """INSERT INTO signals (type, data) VALUES ('execute-snapshot', '{"data-collections": ["bog"]}')""")
     await_trouble(worker, "grow", "the signal 2", "bog matches no table")
@@ -80,8 +86,8 @@ def added_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
 @story
 def new_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
     """A table that is published from its creation needs no snapshot. An offset without a history or a ledger starts none."""
-    server.create("born", "CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)")
-    worker.put("born", source(server, "born", **QUICK))
+    server.create("born", "CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1); CREATE PUBLICATION ottla_born FOR ALL TABLES")
+    worker.put("born", source(server, "born", **QUICK, **{"publication.autocreate.mode": "disabled"}))
     await_changes(worker, "born.public.old", "r1")
     stop(worker, server, "born")
     position = {name: offset(worker, "born")[name] for name in ("commit_lsn", "index")}
@@ -92,10 +98,11 @@ def new_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
     await_changes(worker, "born.public.old", "r1 c2")
     server.sql(
         "born",
-        """CREATE TABLE keyed (id int PRIMARY KEY); INSERT INTO keyed VALUES (1); CREATE TABLE keyless AS SELECT 1 AS id;
+        """CREATE TABLE keyed (id int PRIMARY KEY); INSERT INTO keyed VALUES (1); CREATE TABLE keyless AS SELECT 1 AS id; CREATE TABLE empty (id int);
         CREATE UNLOGGED TABLE late AS SELECT 1 AS id; ALTER TABLE late SET LOGGED; INSERT INTO late VALUES (2); VACUUM FULL old""",
     )
     await_changes(worker, "born.public.late", "r1 r2")
+    await_changes(worker, "born.public.empty", "t")
     wait(worker, "no lag", lambda: worker.tasks("born")[0]["lag_ms"] == 0)
     assert [changes(broker, f"born.public.{it}") for it in ("old", "keyed", "keyless")] == [["r1", "c2"], ["c1"], ["c1"]]
     assert not troubles(worker, "born") and "system" in offset(worker, "born")
@@ -104,11 +111,11 @@ def new_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
 @story
 def doubts(server: Postgres, broker: Broker, worker: Worker) -> None:
     """A doubt outlives its task, and ends by its remedy. A fault of the publication ends with its cause."""
-    server.create("doubt", "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (LIKE t); INSERT INTO t VALUES (1); CREATE PUBLICATION ottla_doubt FOR TABLE t")
-    worker.put("doubt", source(server, "doubt", **QUICK, **{"table.include.list": "public.t,public.u,public.v"}))
+    server.create("doubt", "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO t VALUES (1); CREATE PUBLICATION ottla_doubt FOR TABLE t")
+    worker.put("doubt", source(server, "doubt", **SKIPPING, **{"table.include.list": "public.t,public.u,public.v"}))
     await_trouble(worker, "doubt", "public.u", "ADD TABLE")
     await_trouble(worker, "doubt", "public.v", "matches no table")
-    server.sql("doubt", "CREATE TABLE v (LIKE t); ALTER PUBLICATION ottla_doubt ADD TABLE u, v")
+    server.sql("doubt", "CREATE TABLE v (LIKE t INCLUDING ALL); ALTER PUBLICATION ottla_doubt ADD TABLE u, v")
     wait(worker, "the warnings to end", lambda: not troubles(worker, "doubt"))
 
     server.sql("doubt", "TRUNCATE t; INSERT INTO t VALUES (2)")
@@ -126,7 +133,7 @@ def doubts(server: Postgres, broker: Broker, worker: Worker) -> None:
 
 @story
 def new_files(server: Postgres, broker: Broker, worker: Worker) -> None:
-    """A vacuum causes no warning, even without old rows. A truncation causes one, whatever follows it."""
+    """A vacuum causes no snapshot, even without old rows. A truncation without an event causes one, whatever follows it."""
     partitioned = "CREATE TABLE {0} (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE {0}_1 PARTITION OF {0} DEFAULT; INSERT INTO {0} VALUES (1);"
     server.create(
         "files",
@@ -134,20 +141,22 @@ def new_files(server: Postgres, broker: Broker, worker: Worker) -> None:
         CREATE PUBLICATION ottla_files FOR TABLE hot, kept, reloaded WITH (publish_via_partition_root)""",
     )
     worker.put("files", source(server, "files", **QUICK))
-    await_changes(worker, "files.public.hot", "r1")
+    for table in "kept", "reloaded", "hot":
+        await_changes(worker, f"files.public.{table}", "r1")
     stop(worker, server, "files")
     server.sql("files", "UPDATE hot SET id = 1; TRUNCATE reloaded_1; INSERT INTO reloaded VALUES (2); VACUUM FULL hot, kept, reloaded")
     resume(worker, "files")
-    await_trouble(worker, "files", "public.reloaded", "truncated")
+    await_changes(worker, "files.public.reloaded", "r1 c2 t r2")
     wait(worker, "no lag", lambda: worker.tasks("files")[0]["lag_ms"] == 0)
-    assert len(troubles(worker, "files").splitlines()) == 1, troubles(worker, "files")
+    assert [changes(broker, f"files.public.{it}") for it in ("kept", "hot")] == [["r1"], ["r1", "u1"]]
+    assert not troubles(worker, "files")
 
 
 @story
 def renamed_keys(server: Postgres, broker: Broker, worker: Worker) -> None:
     """A rewrite beside the renaming of a key causes a warning only if it has rewritten the key."""
     server.create("rekey", "".join(f"CREATE TABLE {it} (id int PRIMARY KEY, n int); INSERT INTO {it} VALUES (1, 1);" for it in ("kept", "moved")))
-    worker.put("rekey", source(server, "rekey", **QUICK))
+    worker.put("rekey", source(server, "rekey", **SKIPPING))
     await_changes(worker, "rekey.public.moved", "r1")
     stop(worker, server, "rekey")
     for table, column in ("kept", "n"), ("moved", "id"):
@@ -189,6 +198,25 @@ def histories(_: Postgres, broker: Broker, worker: Worker) -> None:
                 stop(worker, server, "past")
             patch(worker, "past", {"server": "past"}, position)
         assert changes(broker, "past.public.t") == ["r1", "c2", "c3"]
+
+
+@story
+def quiet_restore(_: Postgres, broker: Broker, worker: Worker) -> None:
+    """A restored server has the last commit that was read, and a new one in a stretch that the source has passed."""
+    with Postgres() as server:
+        server.create("quiet", "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE noise (n int); INSERT INTO t VALUES (1)")
+        worker.put("quiet", source(server, "quiet", **QUICK, **{"table.include.list": "public.t"}))
+        await_changes(worker, "quiet.public.t", "r1")
+        server.sql("quiet", "INSERT INTO t VALUES (2)")
+        await_changes(worker, "quiet.public.t", "r1 c2")
+        disk = server.save()
+        [end] = server.sql("quiet", "INSERT INTO noise SELECT generate_series(1, 5000); SELECT pg_current_wal_flush_lsn() - '0/0'")
+        wait(worker, "the offset to follow", lambda: offset(worker, "quiet")["commit_lsn"] >= int(end))
+        stop(worker, server, "quiet")
+        server.restore(disk)
+        server.sql("quiet", "INSERT INTO t VALUES (3); INSERT INTO noise SELECT generate_series(1, 50000)")
+        resume(worker, "quiet")
+        assert "was not there when the connector passed it" in worker.wait("quiet", "FAILED")[0]["trace"]
 
 
 @story
@@ -265,5 +293,6 @@ def neighbours(server: Postgres, broker: Broker, worker: Worker) -> None:
     assert status == 400 and "ottla_east" in body["message"], body
     worker.put("west", second | {"slot.name": "west"})
     await_trouble(worker, "west", "east.public.t", "The connector east")
+    await_changes(worker, "east.public._u00e9", "t")
     server.sql("west", 'INSERT INTO "é" VALUES (1)')
-    await_changes(worker, "east.public._u00e9", "c1")
+    await_changes(worker, "east.public._u00e9", "t c1")

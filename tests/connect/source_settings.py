@@ -94,12 +94,13 @@ def markers(server: Postgres, broker: Broker, worker: Worker) -> None:
         "skip.messages.without.change": "true",
     }
     worker.put("marks", source(server, "marks", **QUICK, **settings))
+    await_changes(worker, "marks.public.t", "t")
     wait(worker, "two heartbeats", lambda: values(broker, "__debezium-heartbeat.marks")[1:] and server.sql("marks", "SELECT 1 FROM beats")[1:])
     server.sql("marks", "BEGIN; INSERT INTO t VALUES (1); UPDATE t SET seen = 1; UPDATE t SET id = 2; COMMIT")
     begin, end = wait(worker, "the end", lambda: (it := values(broker, "marks.transaction"))[1:] and it)
     assert (begin["status"], end["status"], end["data_collections"]) == ("BEGIN", "END", [{"data_collection": "public.t", "event_count": 3}]), end
-    assert changes(broker, "marks.public.t") == ["c1", "d1", "c2"]
-    assert [it["transaction"] for it in values(broker, "marks.public.t")] == [{"id": end["id"], "total_order": n, "data_collection_order": n} for n in (1, 2, 3)]
+    assert changes(broker, "marks.public.t") == ["t", "c1", "d1", "c2"]
+    assert [it["transaction"] for it in values(broker, "marks.public.t")[1:]] == [{"id": end["id"], "total_order": n, "data_collection_order": n} for n in (1, 2, 3)]
     server.sql("marks", "DROP TABLE beats")
     await_trouble(worker, "marks", "heartbeat.action.query", "beats")
 
@@ -109,7 +110,7 @@ def snapshot_modes(server: Postgres, broker: Broker, worker: Worker) -> None:
     """Each mode copies when it says. Only a connector that streams has a slot."""
     server.create("snap", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
     override = {"snapshot.select.statement.overrides": "public.t", "snapshot.select.statement.overrides.public.t": "SELECT * FROM t WHERE id > 1;"}
-    worker.put("once", source(server, "snap", **QUICK, **override, **{"topic.prefix": "once", "snapshot.mode": "initial_only"}))
+    worker.put("once", source(server, "snap", **QUICK, **override, **{"topic.prefix": "once", "snapshot.locking.mode": "minimal", "snapshot.mode": "initial_only"}))
     await_changes(worker, "once.public.t", "r2")
     assert not server.sql("snap", "SELECT 1 FROM pg_replication_slots WHERE database = 'snap' UNION SELECT 1 FROM pg_publication")
 

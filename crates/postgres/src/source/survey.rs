@@ -423,10 +423,6 @@ impl Class {
         }
     }
 
-    pub fn quoted(&self) -> String {
-        format!("{}.{}", identifier(&self.schema), identifier(&self.name))
-    }
-
     /// See [`Place::only`].
     pub fn only(&self) -> String {
         self.place().only()
