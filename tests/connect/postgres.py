@@ -103,7 +103,7 @@ def differences(path: str, theirs: Json, ours: Json) -> Iterator[str]:
 
 
 def compare_with_recorded(ours: list[Json]) -> None:
-    """Allows four intended differences."""
+    """Allows five intended differences."""
     theirs = [json.loads(line) for line in (DEBEZIUM / "events.jsonl").read_text().splitlines()]
     for event in theirs:
         structs = [it for it in event.get("value_schema", {}).get("fields", []) if it["field"] in ("before", "after")]
@@ -120,6 +120,9 @@ def compare_with_recorded(ours: list[Json]) -> None:
                 field.update(type="string", optional=True, field="unknown")
         if event["table"] == "defaults" and event["value"] and event["value"]["before"]:
             event["value"]["before"]["nullable"] = None
+        # The stand-ins in the old row of a delete are values of their types.
+        if event["table"] == "pairs" and event["value"] and event["value"]["op"] == "d":
+            event["value"]["before"] |= {"u": "00000000-0000-0000-0000-000000000000", "j": "{}"}
         if event["table"] == "texts":
             event["value"]["after"]["unknown"] = "<(0,0),1>"
     assert Counter(it["table"] for it in ours) == Counter(it["table"] for it in theirs)
