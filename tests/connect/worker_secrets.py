@@ -67,6 +67,16 @@ def stored_secrets_are_encrypted(broker: Broker) -> None:
         stranger.wait("sealed")
 
 
+def a_change_of_converters_cannot_move_a_secret(broker: Broker) -> None:
+    worker, url = Worker(broker, "--group", "detour").start(), "value.converter.schema.registry.url"
+    login = {"value.converter": "AvroConverter", url: "http://127.0.0.1:1", "value.converter.basic.auth.user.info": f"a:{SECRET}"}
+    config = {"connector.class": "Generator", "topic": "detour", **login}
+    assert worker.call("POST", "/connectors", {"name": "detour", "config": config, "initial_state": "STOPPED"})[0] == 201
+    for change in {"value.converter": "StringConverter"}, {url: "http://127.0.0.2:1"}:
+        assert worker.call("PATCH", "/connectors/detour/config", change)[0] == 200
+    assert "Send this secret again" in refusal(worker, {"value.converter": "AvroConverter"}, "detour", "PATCH")
+
+
 def a_shared_key_encrypts_old_secrets_and_can_be_replaced(broker: Broker) -> None:
     key, worker = broker.folder / "shared.key", Worker(broker, "--group", "rekeyed").start()
     with Server() as server:
@@ -189,6 +199,7 @@ def only_a_verified_server_gets_a_plain_password(broker: Broker) -> None:
 
 TESTS = [
     stored_secrets_are_encrypted,
+    a_change_of_converters_cannot_move_a_secret,
     a_shared_key_encrypts_old_secrets_and_can_be_replaced,
     variables_and_files_reach_only_their_hosts,
     a_file_on_the_command_line_needs_neither_a_host_nor_a_key,

@@ -248,7 +248,7 @@ impl<E: Env> FileSource<E> {
                 )));
             }
             (None, Some(live)) => {
-                self.warn(format!(
+                self.warn("replaced", format!(
                     "The file was replaced or truncated after {position} bytes were read, and no readable copy is \
                      beside it. Any lines behind that position are missing."
                 ));
@@ -262,7 +262,7 @@ impl<E: Env> FileSource<E> {
     async fn leave(&mut self, live: Handle<E>) -> Result<()> {
         let rotated = Rotated::find(&self.context, &self.path, &self.mark).await?;
         for skipped in &rotated.unreadable {
-            self.warn(format!(
+            self.warn(&skipped.to_string_lossy(), format!(
                 "The rotated file {} is compressed or outside --allow-path, so its lines are missing.",
                 skipped.display()
             ));
@@ -276,11 +276,11 @@ impl<E: Env> FileSource<E> {
         Ok(())
     }
 
-    fn warn(&self, cause: String) {
+    fn warn(&self, key: &str, cause: String) {
         let remedy = "Produce them by hand if you need them. Let the rotation keep files uncompressed in the same \
                       folder until they are read, as delaycompress does.";
-        let trouble = Trouble::loss(self.path.display(), &cause, remedy);
-        self.context.raise(cause, trouble);
+        let trouble = Trouble::loss(self.path.display(), cause, remedy);
+        self.context.raise(key, trouble);
     }
 }
 

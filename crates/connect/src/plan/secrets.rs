@@ -79,12 +79,18 @@ fn passwords_in_urls(urls: &str) -> impl Iterator<Item = &str> {
     in_logins.chain(in_parameters.filter(|it| !it.is_empty()))
 }
 
-/// Replaces the masks in `config` with the `stored` secrets. That is refused if the connector or a host
+/// The stored configuration that a request changes.
+pub(crate) struct Former<'a, E: Env> {
+    pub config: &'a Config,
+    pub layout: Layout<'a, E>,
+}
+
+/// Replaces the masks in `config` with the stored secrets. That is refused if the connector or a host
 /// changes, because the secret would be sent to a system that it was not meant for.
 pub(crate) fn unmask<E: Env>(
     layout: &Layout<'_, E>,
     config: &mut Config,
-    stored: &Config,
+    old: Option<&Former<'_, E>>,
 ) -> Mistakes {
     let mut mistakes = Mistakes::default();
     let mut restored = Vec::new();
@@ -92,7 +98,7 @@ pub(crate) fn unmask<E: Env>(
         let Some(setting) = layout.setting(name) else {
             continue;
         };
-        match stored.get(name) {
+        match old.and_then(|it| it.config.get(name)) {
             Some(old) if old == value => {}
             Some(old) if mask(setting, old) == *value => {
                 value.clone_from(old);
@@ -111,7 +117,7 @@ pub(crate) fn unmask<E: Env>(
             _ => {}
         }
     }
-    if let Some(changed) = changed_target(layout, config, stored) {
+    if let Some(changed) = old.and_then(|it| changed_target(layout, config, it)) {
         for name in restored {
             mistakes.add(
                 name,
@@ -123,31 +129,42 @@ pub(crate) fn unmask<E: Env>(
 }
 
 /// A setting that differs, and that says which system gets the secrets, or how that system is recognized.
+///
+/// A host that was ignored and now counts has changed too. Otherwise a user could switch to a converter without a
+/// registry, change the URL, and switch back.
 fn changed_target<'a, E: Env>(
     layout: &Layout<'_, E>,
     new: &'a Config,
-    old: &'a Config,
+    old: &'a Former<'_, E>,
 ) -> Option<&'a String> {
-    let is_target = |name: &str| {
+    let is_target = |layout: &Layout<'_, E>, name: &str| {
         name == "connector.class"
             || layout.setting(name).is_some_and(|it| match it.reach {
                 Some(Reach::Path) => it.credential.is_some(),
                 other => other.is_some(),
             })
     };
-    let mut names = new.keys().chain(old.keys());
-    names.find(|name| is_target(name) && new.get(*name) != old.get(*name))
+    let has_changed = |name: &&String| {
+        is_target(layout, name)
+            && (new.get(*name) != old.config.get(*name) || !is_target(&old.layout, name))
+    };
+    new.keys().chain(old.config.keys()).find(has_changed)
 }
 
 /// Whether `new` sends the same variables and files to the same systems as `old`, and shows them nowhere.
-pub(crate) fn has_same_secrets<E: Env>(layout: &Layout<'_, E>, new: &Config, old: &Config) -> bool {
+pub(crate) fn has_same_secrets<E: Env>(
+    layout: &Layout<'_, E>,
+    new: &Config,
+    old: &Former<'_, E>,
+) -> bool {
     let is_kept = |(name, value): (&String, &String)| {
-        layout.working(name).is_none_or(|(_, setting)| {
-            old.get(name) == Some(value) && variables::check_stays_secret(setting, value).is_ok()
-        })
+        old.config.get(name) == Some(value)
+            && (layout.working(name))
+                .is_none_or(|(_, it)| variables::check_stays_secret(it, value).is_ok())
     };
     let mut with_placeholders = new.iter().filter(|(_, it)| variables::has_any(it));
-    new == old || changed_target(layout, new, old).is_none() && with_placeholders.all(is_kept)
+    new == old.config
+        || changed_target(layout, new, old).is_none() && with_placeholders.all(is_kept)
 }
 
 /// Whether a configuration takes anything from the worker's variables or from its files with secrets.

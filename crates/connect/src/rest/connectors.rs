@@ -220,16 +220,15 @@ pub(super) async fn validate<E: Env>(
         ..
     } = shared;
     let (layout, _) = Layout::of(worker, &config)?;
-    let mut mistakes = secrets::unmask(
-        &layout,
-        &mut config,
-        old.map_or(&Config::new(), |it| &it.config),
-    );
+    let former = old.and_then(|it| {
+        let (config, (layout, _)) = (&it.config, Layout::of(worker, &it.config).ok()?);
+        Some(secrets::Former { config, layout })
+    });
+    let mut mistakes = secrets::unmask(&layout, &mut config, former.as_ref());
     // A user may change the other settings of the operator's connector.
     let is_operators = worker.access.files().any(|it| *it == config)
-        || old.is_some_and(|it| {
-            it.author == Author::Operator && secrets::has_same_secrets(&layout, &config, &it.config)
-        });
+        || old.is_some_and(|it| it.author == Author::Operator)
+            && former.is_some_and(|it| secrets::has_same_secrets(&layout, &config, &it));
     let author = match is_operators {
         true => Author::Operator,
         false => Author::User,
