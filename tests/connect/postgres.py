@@ -187,6 +187,9 @@ def round_trip(server: Postgres, broker: Broker, worker: Worker) -> None:
         before = probe()
         wait(worker, what, lambda: probe() not in (before, None))
 
+    def copied_accounts() -> int:
+        return sum(it["payload"]["op"] == "r" for it in values(broker, topics[0]))
+
     def kill_worker() -> None:
         worker.kill()
         worker.start()
@@ -209,11 +212,11 @@ def round_trip(server: Postgres, broker: Broker, worker: Worker) -> None:
     wait(worker, "the first rows", lambda: "snapshot_key" in offset(worker, "bank"))
     for fault in kill_worker, crash_server:
         write()
-        before = offset(worker, "bank")
+        before = copied_accounts()
         fault()
-        wait(worker, "the snapshot to go on", lambda before=before: offset(worker, "bank") != before)
+        wait(worker, "the snapshot to go on", lambda before=before: copied_accounts() > before)
     write()
-    assert "snapshot_table" in offset(worker, "bank")
+    assert copied_accounts() < 2900
     kill_broker()
     gate.allow()
     for fault in crash_server, kill_worker, kill_broker:

@@ -128,7 +128,7 @@ def snapshot_modes(server: Postgres, broker: Broker, worker: Worker) -> None:
     stop(worker, server, "snap")
     server.sql("snap", "SELECT pg_drop_replication_slot('ottla_snap'); DELETE FROM t WHERE id > 1")
     put("when_needed", **{"snapshot.repeat.mode": "never"})
-    await_trouble(worker, "snap", "public.t", "The slot was lost")
+    await_changes(worker, "snap.public.t", "c3 r1 r2 r3 t r1")
     server.sql("snap", "ALTER TABLE t ADD n int DEFAULT 1")
     await_trouble(worker, "snap", "public.t", "added with a default")
-    assert changes(broker, "snap.public.t") == ["c3", "r1", "r2", "r3", "r1"] and changes(broker, "once.public.t") == ["r2"]
+    assert changes(broker, "snap.public.t") == ["c3", "r1", "r2", "r3", "t", "r1"] and changes(broker, "once.public.t") == ["r2"]

@@ -394,12 +394,18 @@ impl Changes {
             return Ok(Outcome::AsItIs);
         }
         let is_blocked = self.blocked.get(&oid).is_some_and(|it| task.now() < *it);
-        let is_visible = !is_blocked && self.await_visible(task, xid).await?;
-        let table = defined(&self.tables, oid).expect("it was there above");
-        let lookup = match self.watch.places.get(&oid) {
-            None if entry.is_gone && !entry.is_early => Lookup::Gone,
-            Some(place) if is_visible => partial.complete(&mut self.catalog, table, place).await?,
-            _ => Lookup::Blocked,
+        let (may_survey, is_visible) = (
+            entry.missing.is_empty(),
+            !is_blocked && self.await_visible(task, xid).await?,
+        );
+        let mut lookup = self.look_up(task, oid, partial, is_visible).await?;
+        if matches!(lookup, Lookup::Failed) && may_survey {
+            // The table can have been renamed or dropped since the last survey.
+            self.watch.survey(task, &mut self.catalog, false).await?;
+            lookup = self.look_up(task, oid, partial, true).await?;
+        }
+        let (Some(table), Some(entry)) = (defined(&self.tables, oid), task.ledger.get(oid)) else {
+            return Ok(Outcome::Nothing);
         };
         let cause = "The source could not read the large values that an update has left unchanged. REPLICA IDENTITY FULL avoids that.";
         let may_repeat = task.options.snapshots.repeats && task.options.copies(&entry.name);
@@ -425,6 +431,26 @@ impl Changes {
             .moved_row(table)
             .cloned()
             .map_or(Outcome::Nothing, Outcome::Removal))
+    }
+
+    async fn look_up<E: Env>(
+        &mut self,
+        task: &mut Task<E>,
+        oid: u32,
+        partial: &Partial<'_, '_>,
+        is_visible: bool,
+    ) -> Result<Lookup> {
+        let is_dropped = task
+            .ledger
+            .get(oid)
+            .is_none_or(|it| it.is_gone && !it.is_early);
+        match defined(&self.tables, oid).zip(self.watch.places.get(&oid)) {
+            Some((table, place)) if is_visible => {
+                partial.complete(&mut self.catalog, table, place).await
+            }
+            None if is_dropped => Ok(Lookup::Gone),
+            _ => Ok(Lookup::Blocked),
+        }
     }
 
     fn emit<E: Env>(

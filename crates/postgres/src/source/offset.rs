@@ -161,13 +161,19 @@ mod tests {
     use connect::Offsets;
 
     use super::super::ledger::{Entry, Ledger};
+    use super::super::repeat;
     use super::*;
 
     #[test]
     #[allow(clippy::disallowed_methods, reason = "the test reads its records")]
     fn recorded_offsets_open_whole() {
         let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/data");
-        for (folder, tables) in [("9d595287", 0), ("postgres-ledger", 1)] {
+        for (folder, tables) in [
+            ("9d595287", 0),
+            ("postgres-ledger", 1),
+            ("postgres-deferred", 1),
+            ("postgres-chunks", 1),
+        ] {
             let text = std::fs::read(format!("{data}/{folder}/postgres-offsets.json")).unwrap();
             let recorded: BTreeMap<String, Vec<Json>> = serde_json::from_slice(&text).unwrap();
             for (name, list) in recorded {
@@ -177,13 +183,24 @@ mod tests {
                 }
                 let position = list.iter().find(|it| it["partition"]["server"] == name);
                 let json = &position.unwrap()["offset"];
-                let offset = Offset::parse(json).unwrap();
-                assert_eq!(offset.to_json(), *json);
-                assert_eq!(offset.snapshot.is_some(), name == "copying");
-                let ledger = Ledger::parse(&name.as_str().into(), &offsets).unwrap();
-                let is_whole =
-                    |it: &Entry| it.name == "public.t" && it.has_key() && !it.written.is_empty();
-                assert_eq!(ledger.select(is_whole).len(), tables);
+                let mut offset = Offset::parse(json).unwrap();
+                assert_eq!(Offset::parse(&offset.to_json()).unwrap(), offset);
+                assert!(name == "deferred" || offset.to_json() == *json);
+                assert_eq!(offset.snapshot.is_some(), name != "streaming");
+                assert_eq!(offset.floor() < offset.position.0, name == "deferred");
+                let mut ledger = Ledger::parse(&name.as_str().into(), &offsets).unwrap();
+                repeat::resume(&mut offset, &mut ledger);
+                let is_whole = |it: &Entry| {
+                    let goes_on = it
+                        .wanted
+                        .as_ref()
+                        .is_some_and(|it| it.done.as_ref().is_some_and(|key| key.len() == 1));
+                    it.name == "public.t"
+                        && it.has_key()
+                        && !it.written.is_empty()
+                        && (goes_on, it.is_deferred) == (name != "streaming", name == "deferred")
+                };
+                assert_eq!(ledger.select(is_whole).len(), tables, "{folder} {name}");
             }
         }
     }

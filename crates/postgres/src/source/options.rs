@@ -31,8 +31,6 @@ pub(super) struct Options {
     pub placeholder: String,
     /// Whether the TOAST values that an update has not changed are read from the table.
     pub reads_large_values: bool,
-    /// Whether a table without rows gets a truncation, from which a sink learns its columns.
-    pub announces: bool,
     /// `event.converting.failure.handling.mode`.
     pub on_odd_value: String,
     /// Whether the user has chosen that a month is a number of days.
@@ -147,7 +145,6 @@ impl Options {
                 .map(|it| it.replace('"', "")),
             placeholder: text("unavailable.value.placeholder"),
             reads_large_values: settings.string("unavailable.value.mode") == "read",
-            announces: has_own_format,
             on_odd_value: text("event.converting.failure.handling.mode"),
             accepts_months: settings.is_given("interval.handling.mode"),
             writes_tombstones: settings.boolean("tombstones.on.delete"),

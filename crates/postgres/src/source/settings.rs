@@ -280,7 +280,8 @@ fn harmless(definition: Definition) -> Definition {
         )
         .harmless(
             &["schema.history.", "database.history", "database.history.", "include.schema.changes", "include.schema.comments", "database.server.id",
-                "database.include.list", "database.whitelist", "database.allowPublicKeyRetrieval"],
+                "database.include.list", "database.whitelist", "database.allowPublicKeyRetrieval", "database.exclude.list", "database.blacklist",
+                "include.query", "table.filter.excluded.cache.size"],
             "It belongs to Debezium's connectors for other databases.",
         )
         .harmless(&["schema.refresh.mode"], "The source reads the columns of a table whenever they change.")
@@ -306,6 +307,13 @@ fn refused(definition: Definition) -> Definition {
         .lacks(&["signal."], "The source reads signals only from the table in signal.data.collection.")
         .lacks(&["notification."], "The source sends no notifications. The gauge snapshot_tables in its status counts the tables to copy.")
         .lacks(&["message.prefix.include.list"], "The source reads no messages of pg_logical_emit_message. Write them to a table.")
+        .lacks(&["source.struct.version"], "The field source has the form of Debezium 3.")
+        .lacks(&["transaction.topic"], "Set topic.transaction, which is the end of that topic's name.")
+        .lacks(
+            &["driver.", "database.options", "database.currentSchema", "database.targetServerType", "database.loadBalanceHosts", "database.socketFactory",
+                "database.gssEncMode", "database.channelBinding", "database.requireAuth", "database.authenticationPluginClassName"],
+            "It belongs to Java's driver. The source logs in to one server, as the other settings database.* say.",
+        )
         .lacks(&["database.initial.statements"], "The source depends on the settings of its sessions. Set others with ALTER ROLE ... SET.")
 }
 

@@ -297,12 +297,8 @@ impl Snapshot {
         let (options, Some(entry)) = (&task.options, task.ledger.get(self.oid())) else {
             return false;
         };
-        let is_written = entry.has_written_topic();
         let is_empty = self.want.is_whole() && !self.is_resumed && !self.has_rows;
-        let is_due = match self.want.is_announcement() {
-            true => !is_written,
-            false => is_empty && (options.announces || is_written),
-        };
+        let is_due = is_empty || self.want.is_announcement() && !entry.has_written_topic();
         is_due && options.can_clear(&entry.name)
             || is_empty && self.want.is_awaited && !options.overrides(&entry.name)
     }

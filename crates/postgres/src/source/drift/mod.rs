@@ -80,7 +80,7 @@ pub(super) fn reconcile(
                 // The rows of a new table are changes, which also a connector without snapshots must read.
                 if !is_complete && (is_new || options.copies(&entry.name)) {
                     entry.want(Want::ordered("It has joined the tables that are read.", None));
-                } else if is_complete && options.announces && options.can_clear(&entry.name) {
+                } else if is_complete && options.can_clear(&entry.name) {
                     entry.want(Want::announcement());
                 }
                 return;
