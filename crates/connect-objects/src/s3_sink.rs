@@ -124,6 +124,14 @@ fn of_files() -> Vec<Setting> {
         )
         .one_of(&["none", "gzip"])
         .default("none"),
+        Setting::boolean(
+            "format.json.schema.enable",
+            "Whether each line of JSON has its schema.",
+        )
+        .refuses(
+            &["true"],
+            "A line has only its value. AvroFormat and ParquetFormat keep the schema.",
+        ),
         Setting::string("json.decimal.format", "How JSON has decimals.")
             .one_of(&["BASE64", "NUMERIC"])
             .default("BASE64"),
@@ -247,6 +255,7 @@ fn of_folders() -> Vec<Setting> {
             "s3.schema.partition.affix.type",
             "Folders do not have the names of schemas.",
         )
+        .alias("schema.partition.affix.type")
         .one_of(&["NONE"]),
     ]
 }

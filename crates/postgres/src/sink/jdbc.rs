@@ -150,6 +150,11 @@ pub(super) fn add_to(own: Definition) -> Definition {
         .harmless(&["dialect.sqlserver.", "dialect.starrocks.", "mssql."], "It is for another kind of database.")
         .harmless(&["openlineage."], "The worker reports no lineage.")
         .lacks(&["string.output.value.column.name"], "Give a plain value its column with the transform HoistField.")
+        .lacks(
+            &["collection.naming.prefix", "collection.naming.suffix", "collection.naming.style"],
+            "Use table.name.format, or the transform RegexRouter.",
+        )
+        .lacks(&["column.naming.prefix", "column.naming.suffix", "column.naming.style"], "Use the transform ReplaceField.")
         .lacks(&["cloud.events.schema.name.pattern"], "The sink does not unwrap CloudEvents.")
         .lacks(&["connection."], "The sink has no JDBC driver. Use the settings that start with database.")
 }
