@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Tests the converters for Protobuf and JSON Schema against the serializers of confluent-kafka, in both directions.
+"""Tests the converters for Protobuf and JSON Schema against the serializers of confluent-kafka, in both directions,
+and with a copy of a table.
 
 It installs that library into tests/.work.
 """
@@ -10,6 +11,7 @@ import os
 import subprocess
 import sys
 
+from database import Postgres
 from support import ROOT, Broker, Results, Worker, brokers, free_port, until
 
 LIBRARIES = brokers.WORK / "connect-confluent"
@@ -112,12 +114,38 @@ def the_library_reads_what_a_source_writes(broker: Broker, worker: Worker, url: 
     assert sorted(it.number if kind == "protobuf" else it["number"] for it in values) == [0, 1, 2], values
 
 
+def a_table_is_copied(broker: Broker, worker: Worker, url: str, kind: str) -> None:
+    both = converter(kind, url) | {"key.converter": CLASSES[kind], "key.converter.schema.registry.url": url}
+    if kind == "json":
+        both["value.converter.object.additional.properties"] = "false"
+    columns = "id uuid PRIMARY KEY, small int2, price numeric(9, 2), free numeric, at timestamp, zoned timestamptz, day date, data jsonb, raw bytea, tags text[], note text"
+    values = r"gen_random_uuid(), 0, -1.50, 1e-9, now(), now(), now(), '[1]', '\x00ff', '{a,b}', ''"
+    with Postgres() as server:
+        server.create("shop", f"CREATE TABLE orders ({columns}); INSERT INTO orders VALUES ({values}), ({values})")
+        server.create("copy")
+        worker.put(f"{kind}-shop", {"connector.class": "PostgresSource", "topic.prefix": kind, **server.login("shop"), **both})
+        worker.put(f"{kind}-copy", {"connector.class": "PostgresSink", "topics": f"{kind}.public.orders", "table.name.format": "orders", **server.login("copy"), **both})
+
+        def is_equal() -> bool:
+            failed = [it["trace"] for name in ("shop", "copy") for it in worker.tasks(f"{kind}-{name}") if it["state"] == "FAILED"]
+            assert not failed, failed
+            select = "SELECT to_jsonb(orders) FROM orders ORDER BY id"
+            return server.sql("copy", "SELECT to_regclass('orders')") == ["orders"] and server.sql("copy", select) == server.sql("shop", select)
+
+        until("the snapshot", is_equal)
+        server.sql("shop", "DELETE FROM orders WHERE id = (SELECT id FROM orders LIMIT 1); INSERT INTO orders (id, tags) VALUES (gen_random_uuid(), '{}')")
+        server.sql("shop", "ALTER TABLE orders ADD later int; UPDATE orders SET later = 0")
+        until("the changes", is_equal)
+        for name in "shop", "copy":
+            worker.call("DELETE", f"/connectors/{kind}-{name}")
+
+
 def main() -> int:
     results, registry = Results("connect-converters"), f"127.0.0.1:{free_port()}"
     with Broker("connect-converters", [f"ottla.schemas.listener={registry}"]) as broker:
         worker = Worker(broker).start()
         for kind in CLASSES:
-            for test in a_sink_reads_what_the_library_writes, the_library_reads_what_a_source_writes:
+            for test in a_sink_reads_what_the_library_writes, the_library_reads_what_a_source_writes, a_table_is_copied:
                 name = f"{kind}: {test.__name__.replace('_', ' ')}"
                 try:
                     test(broker, worker, f"http://{registry}", kind)
