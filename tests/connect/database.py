@@ -189,8 +189,11 @@ class Session:
 class Gate:
     """A proxy that passes only an allowed number of bytes from the server. So a test can stop a task halfway at any speed."""
 
-    def __init__(self, server_port: int) -> None:
+    def __init__(self, server_port: int, marker: bytes = b"") -> None:
+        """With a marker, the limit holds only for the connections whose clients have sent it."""
         self.server_port = server_port
+        self.marker = marker
+        self.marked = set()
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         self.changed = threading.Condition()
@@ -228,7 +231,9 @@ class Gate:
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(16384):
-                if is_limited:
+                if not is_limited and self.marker in data:
+                    self.marked.add(target)
+                if is_limited and source in self.marked:
                     with self.changed:
                         self.is_holding |= self.passed.get(source, 0) >= self.allowed
                         self.changed.wait_for(lambda: self.passed.get(source, 0) < self.allowed)

@@ -203,8 +203,8 @@ def round_trip(server: Postgres, broker: Broker, worker: Worker) -> None:
         gate.cut()
         server.start()
 
-    # A connection carries only about a tenth of the accounts, so each fault hits the snapshot.
-    gate = Gate(server.port)
+    # The session of a snapshot carries only about a tenth of the accounts, so each fault hits the snapshot.
+    gate = Gate(server.port, marker=b"default_transaction_read_only")
     gate.allow(30_000)
     quick = {"errors.retry.delay.max.ms": "500"}
     worker.put("bank", source(server, "bank", gate.port, **quick, **{"incremental.snapshot.chunk.size": "100"}))

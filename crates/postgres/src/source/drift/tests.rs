@@ -1,3 +1,5 @@
+//! Which change of the catalog leads to which snapshot or doubt.
+
 use super::super::fixtures::{
     DEBEZIUM, TABLE, column, entry, leaf, options, shape, survey, verdict,
 };

@@ -1,3 +1,5 @@
+//! When a table is copied, and what becomes of its changes meanwhile.
+
 use super::super::fixtures::{DEBEZIUM, TABLE, entry, options, verdict};
 use super::super::offset::Progress;
 use super::*;
