@@ -141,6 +141,7 @@ def two_tasks_follow_a_truncation_and_a_gap_in_several_partitions(server: Postgr
         pair.start_sink("t", **{"tasks.max": "2"})
         pair.is_equal("t")
         assert len(broker.lines(pair.topic("t"))) == 20, "the first snapshot is enough"
+        until("the lag of both tasks", lambda: [it["lag"] for it in worker.tasks(pair.copy)] == [0, 0])
         pair.change("TRUNCATE t; INSERT INTO t SELECT generate_series(15, 30)")
         pair.is_equal("t")
         pair.aim("stop")

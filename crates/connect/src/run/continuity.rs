@@ -32,7 +32,7 @@ struct Track {
     end: Offset,
     /// The offsets from `end` up to this one have no record.
     passed: Offset,
-    /// The consumer's position. It starts one record early.
+    /// The consumer's position. It starts one offset early.
     position: Offset,
 }
 
@@ -346,10 +346,9 @@ impl Track {
                 Some((GapCause::Deleted, passed, log_start)),
             );
         }
-        let position = match passed > end {
-            true => passed,
-            false => Offset(end.0 - 1).max(log_start),
-        };
+        // One offset earlier, the first fetch shows whether a tombstone at the start follows its delete. It also
+        // shows the lag, of which a fetch session says nothing while a partition has no news.
+        let position = Offset(passed.0 - 1).max(log_start);
         (
             Track {
                 end,
