@@ -103,6 +103,7 @@ def new_tables(server: Postgres, broker: Broker, worker: Worker) -> None:
     )
     await_changes(worker, "born.public.late", "r1 r2")
     await_changes(worker, "born.public.empty", "t")
+    assert "__ottla.begin" in broker.lines("born.public.empty", "json")[0]
     wait(worker, "no lag", lambda: worker.tasks("born")[0]["lag_ms"] == 0)
     assert [changes(broker, f"born.public.{it}") for it in ("old", "keyed", "keyless")] == [["r1", "c2"], ["c1"], ["c1"]]
     assert not troubles(worker, "born") and "system" in offset(worker, "born")

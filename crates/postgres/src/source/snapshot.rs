@@ -222,6 +222,7 @@ impl Snapshot {
         truncates |= is_last && rows.is_empty() && self.announces(task);
         (self.rows, self.is_ending) = (rows.into_iter(), is_last);
         if truncates {
+            self.beginning.get_or_insert(Beginning::Again);
             self.events(task, None, &Bytes::new(), task.now_us(), batch, |it| {
                 it.truncate()
             });
