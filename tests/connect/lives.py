@@ -94,7 +94,11 @@ class Stage:
             Lake.read([life.lake for life, it in found.items() if it and life.lake])
             found = {life: it and life.differences() for life, it in found.items()}
             time.sleep(1.5 * any(found.values()))
-        for life, report in zip(lives, self.each(Life.verify, lives), strict=True):
+        reports = self.each(Life.verify, lives)
+        Lake.read([life.lake for life, it in found.items() if it and life.lake])
+        for life, report in zip(lives, reports, strict=True):
+            # `verify` has waited for the rows that were still in flight on a slow machine.
+            found[life] = found[life] and life.differences()
             found[life] += [f"-- verify: {report.stderr.strip()}"] * bool(found[life]) + life.application.harms + life.disagreements(report)
             life.complained = [it for role in life.roles for it in life.complaints(role)]
         self.each(Life.end, lives)
