@@ -80,8 +80,9 @@ def a_change_of_converters_cannot_move_a_secret(broker: Broker) -> None:
 def a_shared_key_encrypts_old_secrets_and_can_be_replaced(broker: Broker) -> None:
     key, worker = broker.folder / "shared.key", Worker(broker, "--group", "rekeyed").start()
     with Server() as server:
-        store(broker, "rekeyed", sink(broker, server.url, name="plain", **{"headers.X-Token": SECRET}), masks={"headers.X-Token": "********"})
+        store(broker, "rekeyed", sink(broker, f"{server.url}/?sig={SECRET}", name="plain", **{"headers.X-Token": SECRET}), masks={"headers.X-Token": "********"})
         until("the warning", lambda: has_sent(server, "/") and "in clear text" in worker.log.read_text())
+        assert SECRET not in str([worker.call("GET", path) for path in ("/connectors/plain/config", "/connectors?expand=info")])
         seals = {None}
         for lines in ["a"], ["b", "a"]:
             assert worker.stop() == 0

@@ -31,7 +31,7 @@ pub(super) async fn list<E: Env>(shared: &Shared<E>, query: Query<'_>) -> Handle
     let expand = |(name, stored): (&String, &std::sync::Arc<Stored>)| {
         let status =
             wants("status").then(|| ("status", status::describe(shared, name, stored, &[])));
-        let info = wants("info").then(|| ("info", info(name, stored)));
+        let info = wants("info").then(|| ("info", info(name, &masked(shared, stored))));
         (
             name.clone(),
             Json::from_iter(status.into_iter().chain(info)),
@@ -46,7 +46,18 @@ pub(super) async fn show<E: Env>(
     view: fn(&str, &Stored) -> Json,
 ) -> Handled {
     let stored = find(shared, name).await?.ok_or_else(|| not_found(name))?;
-    Ok(Response::json(200, view(name, &stored)))
+    Ok(Response::json(200, view(name, &masked(shared, &stored))))
+}
+
+/// Also masks the secrets in clear text that the connector's writer did not know to be secrets.
+fn masked<E: Env>(shared: &Shared<E>, stored: &Stored) -> Stored {
+    let mut stored = stored.clone();
+    if stored.seal.is_none()
+        && let Ok((layout, _)) = Layout::of(&shared.worker, &stored.config)
+    {
+        (stored.masks).extend(secrets::masks(&layout, &stored.config));
+    }
+    stored
 }
 
 pub(super) fn info(name: &str, stored: &Stored) -> Json {
@@ -96,8 +107,10 @@ pub(super) async fn put<E: Env>(shared: &Shared<E>, name: &str, body: &[u8]) -> 
 /// A patch applies to the masked settings, so the rules for masks hold for it too.
 pub(super) async fn patch<E: Env>(shared: &Shared<E>, name: &str, body: &[u8]) -> Handled {
     let changes = parse(body, SETTINGS)?;
-    let config =
-        |old: Option<&Stored>| apply(old.ok_or_else(|| not_found(name))?.shown(), &changes);
+    let config = |old: Option<&Stored>| {
+        let old = old.ok_or_else(|| not_found(name))?;
+        apply(masked(shared, old).shown(), &changes)
+    };
     store(shared, name, Target::Running, config).await
 }
 
@@ -151,7 +164,10 @@ async fn store<E: Env>(
                         true => configs.put(name, Some(&old.with_settings_of(&new))),
                         false => Vec::new(),
                     };
-                    return (entries, Some(Response::json(200, info(name, old))));
+                    return (
+                        entries,
+                        Some(Response::json(200, info(name, &masked(shared, old)))),
+                    );
                 }
                 let stored = Stored {
                     version: configs.next_version,
