@@ -155,3 +155,18 @@ def truncations(server: Postgres, broker: Broker, worker: Worker) -> None:
         resume(worker, "wipe")
         await_changes(worker, "wipe.public.t", events := f"{events} {more}")
     assert "request" not in json.dumps([it["partition"] for it in worker.call("GET", "/connectors/wipe/offsets")[1]["offsets"]])
+
+
+@story
+def slow_queries(server: Postgres, broker: Broker, worker: Worker) -> None:
+    """A condition or a user's query that is too slow for one statement still gives each of its rows once."""
+    server.create("lazy", "".join(f"CREATE TABLE {it} (id int PRIMARY KEY); INSERT INTO {it} SELECT generate_series(1, 300);" for it in "tu"))
+    query = "SELECT id FROM u, pg_sleep(1) WHERE id > 297"
+    override = {"snapshot.select.statement.overrides": "public.u", "snapshot.select.statement.overrides.public.u": query, "streaming.delay.ms": "1"}
+    worker.put("lazy", source(server, "lazy", **QUICK, **override))
+    await_changes(worker, "lazy.public.u", "r298 r299 r300")
+    stop(worker, server, "lazy")
+    [oid] = server.sql("lazy", "SELECT 't'::regclass::oid")
+    patch(worker, "lazy", {"request": "test"}, {"table": int(oid), "condition": "length(pg_sleep(0.005) || id::text) + id IN (2, 303)"})
+    resume(worker, "lazy")
+    await_changes(worker, "lazy.public.t", " ".join(f"r{n}" for n in [*range(1, 301), 1, 300]))
