@@ -44,7 +44,7 @@ from stories import (
 from support import Broker, Results, Worker, program, until
 
 DEBEZIUM = Path(__file__).resolve().parent / "debezium"
-SAMPLE = "debezium", "round-trip", "added-tables"
+SAMPLE = "debezium", "round-trip", "added-tables", "planted-differences"
 
 
 def capture(server: Postgres, *workers: Worker) -> list[list[Json]]:
