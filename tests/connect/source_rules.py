@@ -2,6 +2,7 @@
 
 import json
 import signal
+import subprocess
 
 from database import Gate, Postgres, Session
 from source_changes import QUICK, SKIPPING, await_changes, await_trouble, changes, patch
@@ -46,6 +47,27 @@ def halted_brokers(server: Postgres, broker: Broker, worker: Worker) -> None:
         finally:
             broker.process.send_signal(signal.SIGCONT)
         worker.call("DELETE", f"/connectors/{name}")
+
+
+@story
+def any_standby(_: Postgres, broker: Broker, worker: Worker) -> None:
+    """A server that takes any stream for its synchronous standby waits for the real one, and not for the brokers."""
+    with Postgres() as server:
+        server.create("sync", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        worker.put("sync", source(server, "sync", **QUICK))
+        await_changes(worker, "sync.public.t", "r1")
+        with subprocess.Popen(server.command("pg_receivewal", "--synchronous", "--no-loop", "-D", server.folder), stderr=subprocess.DEVNULL) as standby:
+            try:
+                server.sql("sync", "ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()")
+                await_trouble(worker, "sync", "synchronous_standby_names", "by name")
+                [end] = server.sql("sync", "INSERT INTO t VALUES (2) RETURNING pg_current_wal_insert_lsn()")
+                until("the slot to advance", lambda: server.sql("sync", f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn > '{end}'"))
+                broker.process.send_signal(signal.SIGSTOP)
+                subprocess.run(server.command("psql", "-Xqc", "INSERT INTO t VALUES (3)", "sync"), check=True, timeout=5)
+            finally:
+                broker.process.send_signal(signal.SIGCONT)
+                standby.kill()
+        await_changes(worker, "sync.public.t", "r1 c2 c3")
 
 
 @story

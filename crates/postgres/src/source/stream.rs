@@ -30,6 +30,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// How long the stream may be silent before the status says so.
 const PATIENCE: Duration = Duration::from_secs(15);
 const SILENCE: &str = "silence";
+const STANDBY_NAMES: &str = "synchronous_standby_names";
 /// How often, and with which pause, a start is tried while the session of an earlier task has the slot.
 const STARTS_MAX: u32 = 30;
 const START_PAUSE: Duration = Duration::from_millis(100);
@@ -44,6 +45,8 @@ pub(super) struct Stream {
     confirmed: Lsn,
     turn: Turn,
     is_standby: bool,
+    /// Whether the server takes each stream for a synchronous standby, because its list of those has a `*`.
+    is_synchronous: bool,
     /// An end of the WAL that the stream has not reached, and when it was the end.
     behind: Option<(Lsn, Mono)>,
     /// How old the last commit was when it arrived.
@@ -78,6 +81,7 @@ impl Stream {
             confirmed,
             turn: Turn::Changes(Mono(0)),
             is_standby: false,
+            is_synchronous: false,
             behind: None,
             delay: Duration::ZERO,
             next_tick: Mono(0),
@@ -117,7 +121,12 @@ impl Stream {
     pub async fn confirm<E: Env>(&mut self, task: &Task<E>, lsn: Lsn) -> Result<()> {
         if task.options.advances_slot && lsn > self.confirmed {
             self.confirmed = lsn;
-            self.send_status(task, false).await?;
+            let mut messages = vec![self.status(task, lsn, false)];
+            messages.extend(
+                self.is_synchronous
+                    .then(|| self.status(task, Lsn(0), false)),
+            );
+            self.session.send_copy_data(&messages).await?;
         }
         Ok(())
     }
@@ -129,6 +138,11 @@ impl Stream {
     }
 
     async fn tick<E: Env>(&mut self, task: &mut Task<E>) -> Result<()> {
+        let sql = format!(
+            "SELECT pg_current_snapshot(), {WAL_END}, pg_is_in_recovery(), current_setting('{STANDBY_NAMES}')"
+        );
+        let row = self.changes.catalog.query_one(&sql).await?;
+        self.note_standby_names(task, &row.get::<String>(3)?);
         self.send_status(task, true).await?;
         let Changes {
             catalog,
@@ -136,11 +150,6 @@ impl Stream {
             unseen,
             ..
         } = &mut self.changes;
-        let row = catalog
-            .query_one(&format!(
-                "SELECT pg_current_snapshot(), {WAL_END}, pg_is_in_recovery()"
-            ))
-            .await?;
         let (visibility, wal_end): (Visibility, Lsn) = (row.get(0)?, row.get(1)?);
         unseen.retain(|it| !visibility.sees(*it));
         self.behind.get_or_insert((wal_end, task.now()));
@@ -317,14 +326,43 @@ impl Stream {
         Ok(())
     }
 
+    fn note_standby_names<E: Env>(&mut self, task: &Task<E>, names: &str) {
+        let was_synchronous = std::mem::replace(&mut self.is_synchronous, names.contains('*'));
+        if self.is_synchronous && !was_synchronous {
+            let cause = "This setting of the server has a *, which includes the source. So a commit can return before a \
+                         real standby has it.";
+            let trouble = Trouble::warning(STANDBY_NAMES, cause, "List your standbys by name.");
+            task.context.raise(STANDBY_NAMES, trouble);
+        } else if was_synchronous && !self.is_synchronous {
+            task.context.resolve(STANDBY_NAMES);
+        }
+    }
+
+    /// Commits wait only for a stream that has a flushed position. So where they could wait for this one, and with it for
+    /// the brokers, only [`Stream::confirm`] sends such a position, and withdraws it at once.
     async fn send_status<E: Env>(&mut self, task: &Task<E>, wants_response: bool) -> Result<()> {
+        let flushed = if self.is_synchronous {
+            Lsn(0)
+        } else {
+            self.confirmed
+        };
+        let status = self.status(task, flushed, wants_response);
+        Ok(self.session.send_copy_data(&[status]).await?)
+    }
+
+    fn status<E: Env>(&self, task: &Task<E>, flushed: Lsn, wants_response: bool) -> Vec<u8> {
         // The three positions say what is written, flushed and applied.
-        let (lsn, time) = (
-            self.confirmed.0.to_be_bytes(),
-            (task.now_us() - EPOCH_US).to_be_bytes(),
-        );
-        let status = [&b"r"[..], &lsn, &lsn, &lsn, &time, &[wants_response.into()]].concat();
-        Ok(self.session.send_copy_data(&status).await?)
+        let (lsn, flushed) = (self.confirmed.0.to_be_bytes(), flushed.0.to_be_bytes());
+        let time = (task.now_us() - EPOCH_US).to_be_bytes();
+        [
+            &b"r"[..],
+            &lsn,
+            &flushed,
+            &lsn,
+            &time,
+            &[wants_response.into()],
+        ]
+        .concat()
     }
 }
 

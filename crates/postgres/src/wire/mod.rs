@@ -152,9 +152,11 @@ impl Connection {
         self.rows().await
     }
 
-    /// Sends a message within a stream of replication.
-    pub async fn send_copy_data(&mut self, data: &[u8]) -> Result<()> {
-        frontend::CopyData::new(data)?.write(&mut self.output);
+    /// Sends messages within a stream of replication, with one write.
+    pub async fn send_copy_data(&mut self, messages: &[Vec<u8>]) -> Result<()> {
+        for message in messages {
+            frontend::CopyData::new(&message[..])?.write(&mut self.output);
+        }
         self.send().await
     }
 
