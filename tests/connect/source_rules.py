@@ -75,13 +75,14 @@ def identities(server: Postgres, broker: Broker, worker: Worker) -> None:
     """A table is published only while it has an identity, and the status names each table that is not read."""
     server.create(
         "ids",
-        """CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE TABLE heir () INHERITS (t); CREATE UNLOGGED TABLE fast (id int PRIMARY KEY);
+        """CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE TABLE lob (id int PRIMARY KEY, body oid); SELECT lo_create(0);
+        CREATE TABLE heir () INHERITS (t); CREATE UNLOGGED TABLE fast (id int PRIMARY KEY);
         CREATE FOREIGN DATA WRAPPER nothing; CREATE SERVER nowhere FOREIGN DATA WRAPPER nothing; CREATE FOREIGN TABLE far (id int) SERVER nowhere""",
     )
-    worker.put("ids", source(server, "ids", **QUICK, **{"table.include.list": "public.(t|late|fast|far)", "replica.identity.autoset.values": "public.t:NOTHING"}))
+    worker.put("ids", source(server, "ids", **QUICK, **{"table.include.list": "public.(t|late|fast|far|lob)", "replica.identity.autoset.values": "public.t:NOTHING"}))
     await_changes(worker, "ids.public.t", "r1")
     server.sql("ids", "CREATE TABLE late AS SELECT 1 AS id")
-    named = {"heir": "inherits from public.t", "fast": "unlogged", "far": "foreign", "late": "no replica identity", "t": "cannot set its replica identity"}
+    named = {"lob": "large objects", "heir": "inherits from public.t", "fast": "unlogged", "far": "foreign", "late": "no replica identity", "t": "cannot set its replica identity"}
     for table, words in named.items():
         await_trouble(worker, "ids", f"public.{table}:", words)
     server.sql("ids", "UPDATE t SET id = id; UPDATE late SET id = 2; ALTER TABLE late ADD PRIMARY KEY (id)")

@@ -84,6 +84,7 @@ pub(super) fn survey(tables: &[(u32, &str, Shape)]) -> Survey {
         classes: BTreeMap::new(),
         tables: BTreeMap::new(),
         foreign: Vec::new(),
+        large_object_types: Vec::new(),
     };
     for (oid, name, shape) in tables {
         for part in shape.leaves.keys().chain([oid]) {

@@ -44,6 +44,7 @@ pub(super) fn find(
     }
     troubles.extend(review.foreign_tables());
     troubles.extend(review.withheld_columns());
+    troubles.extend(review.large_objects());
     troubles.extend(review.unmatched_names());
     let (count, limit) = (survey.tables.len(), settings.int(GUARDRAIL) as usize);
     if (1..count).contains(&limit) {
@@ -260,6 +261,26 @@ impl Review<'_> {
             format_args!("Its events lack the generated columns {}, which are not published.", table.withheld.join(", ")),
             "Name them in column.exclude.list. PostgreSQL 18 publishes stored ones with publish_generated_columns = stored.",
         ))
+    }
+
+    fn large_objects(&self) -> impl Iterator<Item = Trouble> {
+        let survey = self.survey;
+        let cause =
+            "can refer to large objects. The events have their numbers, but not their content.";
+        let remedy = "Store that content as bytea. Or copy it with pg_dump, and name the columns in column.exclude.list.";
+        survey.tables.iter().filter_map(move |(oid, table)| {
+            let columns = table.shape.columns.iter();
+            let columns =
+                columns.filter(|it| it.is_read && survey.large_object_types.contains(&it.type_oid));
+            let names = Vec::from_iter(columns.map(|it| it.name.as_str())).join(", ");
+            (!names.is_empty()).then(|| {
+                Trouble::warning(
+                    survey.classes[oid].full_name(),
+                    format!("Its columns {names} {cause}"),
+                    remedy,
+                )
+            })
+        })
     }
 
     fn unmatched_names(&self) -> Vec<Trouble> {

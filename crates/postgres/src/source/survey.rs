@@ -30,6 +30,8 @@ pub(super) struct Survey {
     pub tables: BTreeMap<u32, Published>,
     /// The foreign tables, each with the table of which it is a partition or an heir, or 0.
     pub foreign: Vec<(Place, u32)>,
+    /// The type `oid` and its domains, if the database has large objects.
+    pub large_object_types: Vec<u32>,
 }
 
 /// How a query names a table.
@@ -159,7 +161,9 @@ impl Survey {
             "SELECT pg_current_snapshot(), {WAL_END}, p.oid, \
                concat_ws(' ', p.oid, p.xmin, concat(pubowner, pubviaroot, to_json(p)->>'pubgencols')), puballtables, pubviaroot, \
                repeat('c', pubinsert::int) || repeat('u', pubupdate::int) || repeat('d', pubdelete::int) || repeat('t', pubtruncate::int), \
-               to_json(p)->>'pubgencols', obj_description(p.oid, 'pg_publication') \
+               to_json(p)->>'pubgencols', obj_description(p.oid, 'pg_publication'), \
+               (SELECT string_agg(oid::text, ' ') FROM pg_type WHERE 'oid'::regtype IN (oid, typbasetype) \
+                 AND EXISTS (SELECT FROM pg_largeobject_metadata)) \
              FROM (SELECT) one LEFT JOIN pg_publication p ON pubname = {}",
             literal(&options.publication)
         );
@@ -189,6 +193,9 @@ impl Survey {
             publication,
             tables: BTreeMap::new(),
             foreign: foreign(session).await?,
+            large_object_types: (row.optional(9).unwrap_or_default().split(' '))
+                .filter_map(|it| it.parse().ok())
+                .collect(),
         };
         let chosen = survey
             .classes
