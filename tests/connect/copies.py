@@ -244,12 +244,13 @@ def files_show_that_a_source_has_started_anew(server: Postgres, broker: Broker, 
         until("both rows", lambda: query(current) == [{"id": 1, "n": "1"}, odd])
         [row] = query(f"SELECT __texts FROM read_parquet('{folder}/*/*.parquet', union_by_name = true) WHERE id = 2")
         assert json.loads(row["__texts"]) == {"n": "NaN"}, row
-        worker.call("PUT", "/connectors/anew/stop")
-        pair.drop_slot()
-        pair.change("DELETE FROM t WHERE id = 1")
-        worker.call("DELETE", "/connectors/anew/offsets")
-        worker.call("PUT", "/connectors/anew/resume")
-        until("the row that is left", lambda: query(current) == [odd])
+        for deleted, left in (1, [odd]), (2, []):
+            worker.call("PUT", "/connectors/anew/stop")
+            pair.drop_slot()
+            pair.change(f"DELETE FROM t WHERE id = {deleted}")
+            worker.call("DELETE", "/connectors/anew/offsets")
+            worker.call("PUT", "/connectors/anew/resume")
+            until("the rows that are left", lambda left=left: query(current) == left)
 
 
 STORIES = [a_copy_gets_a_snapshot_for_what_its_topic_lacks, a_target_can_have_the_definitions_of_its_source]

@@ -217,6 +217,9 @@ impl Snapshot {
         if is_last {
             self.reading = Reading::Over;
         }
+        if is_last && rows.is_empty() && !self.has_begun && self.want.is_first() {
+            self.want.is_awaited |= has_stale_topic(task, self.oid()).await;
+        }
         // A copy is emptied only when rows can follow.
         let mut truncates = (is_last || !rows.is_empty()) && !self.has_begun && self.begin(task);
         truncates |= is_last && rows.is_empty() && self.announces(task);
@@ -327,6 +330,21 @@ impl Snapshot {
             beginning: &mut self.beginning,
         });
     }
+}
+
+/// Whether a table's topic has records from before the connector has started anew, and truncations get no events.
+async fn has_stale_topic<E: Env>(task: &Task<E>, oid: u32) -> bool {
+    let is_silent = task.options.skips("t") && !task.options.accepts_removals;
+    let Some(entry) = (task.ledger.get(oid)).filter(|it| is_silent && !it.has_written_topic())
+    else {
+        return false;
+    };
+    // The topic of an empty table is usually missing.
+    let ends = task
+        .context
+        .offsets(&entry.topic, connect::Place::End)
+        .await;
+    ends.is_ok_and(|it| it.values().any(|end| end.0 > 0))
 }
 
 fn describes(entry: &Entry, table: &Table) -> bool {
