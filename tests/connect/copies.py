@@ -210,6 +210,39 @@ def a_snapshot_can_overtake_changes_of_a_unique_value(server: Postgres, broker: 
     assert copy.says("23505")["state"] == "FAILED"
 
 
+def partitions_and_rare_keys_can_have_the_definitions_of_their_source(server: Postgres, broker: Broker, worker: Worker) -> None:
+    tables = "CREATE TABLE whole (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF whole DEFAULT;"
+    fill, names = "INSERT INTO whole DEFAULT VALUES;", ["part"]
+    if server.version >= 18:
+        tables += """CREATE TABLE computed (n int, id int GENERATED ALWAYS AS (n / 10) STORED PRIMARY KEY);
+            CREATE TABLE timed (id int4range, during int4range, n int, PRIMARY KEY (id, during WITHOUT OVERLAPS));"""
+        fill += "INSERT INTO computed VALUES (10), (20); INSERT INTO timed VALUES ('[1,2)', '[1,5)', 1), ('[1,2)', '[5,9)', 2);"
+        names += ["computed", "timed"]
+    with Pair(server, broker, worker, "rare", tables + fill, tables) as pair:
+        pair.start_source(*names)
+        pair.start_sink(*names)
+        for table in names[1:]:
+            pair.is_equal(table)
+            pair.change(f"UPDATE {table} SET n = n + 1")
+        for table in names:
+            pair.is_equal(table)
+        assert server.sql(pair.copy, "INSERT INTO whole DEFAULT VALUES RETURNING id") == ["2"]
+
+
+def a_copy_stops_if_row_security_could_hide_its_rows(server: Postgres, broker: Broker, worker: Worker) -> None:
+    tables = """CREATE USER tenant PASSWORD 'made-up'; GRANT CREATE ON SCHEMA public TO tenant; CREATE TABLE t (id int PRIMARY KEY); GRANT ALL ON t TO tenant;
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY reads ON t FOR SELECT USING (true); CREATE POLICY adds ON t FOR INSERT WITH CHECK (true)"""
+    copy = Copy(server, broker, worker, "guarded", tables)
+    copy.send(*[({"id": it}, event("c", {"id": it})) for it in (1, 2)])
+    copy.start(**{"database.user": "tenant", "database.password": "made-up"})
+    assert copy.says("BYPASSRLS")["state"] == "FAILED"
+    server.sql(copy.name, "ALTER USER tenant BYPASSRLS")
+    copy.call("POST", "/restart?includeTasks=true")
+    copy.has("1", "2")
+    copy.send(({"id": 1}, event("d", {"id": 1})))
+    copy.has("2")
+
+
 def a_role_with_few_privileges_is_told_what_it_lacks(server: Postgres, broker: Broker, worker: Worker) -> None:
     tables = """CREATE USER modest PASSWORD 'made-up'; CREATE TABLE t (id serial PRIMARY KEY, n int);
         CREATE TABLE ottla_connect_offsets (connector text, topic text, partition integer, next_offset bigint NOT NULL, topic_id text, PRIMARY KEY (connector, topic, partition));
@@ -261,6 +294,8 @@ SLOW_STORIES = [
     a_copy_stops_if_no_source_repeats_its_snapshot,
     a_copy_stops_if_compaction_can_have_removed_its_deletes,
     a_snapshot_can_overtake_changes_of_a_unique_value,
+    partitions_and_rare_keys_can_have_the_definitions_of_their_source,
+    a_copy_stops_if_row_security_could_hide_its_rows,
     a_role_with_few_privileges_is_told_what_it_lacks,
     files_show_that_a_source_has_started_anew,
 ]

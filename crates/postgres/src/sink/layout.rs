@@ -43,8 +43,8 @@ pub(super) struct Layout {
     pub has_cascades: bool,
     /// Whether different texts can be one key.
     pub keeps_order: bool,
-    /// `ON CONFLICT` refuses such a key.
-    pub has_deferrable_key: bool,
+    /// See [`Table::needs_merge`].
+    pub needs_merge: bool,
     pub has_sequences: bool,
 }
 
@@ -67,6 +67,8 @@ pub(super) struct Column {
     pub placeholder: Option<Value>,
     /// No update can set it.
     pub is_fixed: bool,
+    /// PostgreSQL computes it. It is in a layout only as a part of the key.
+    pub is_generated: bool,
     /// The sequence that follows its values.
     pub sequence: Option<Sequence>,
     /// An expression for the zone in which it shows an instant.
@@ -173,6 +175,12 @@ impl Layouts {
                 self.tables.insert(name.quoted.clone(), table);
             }
             let table = &self.tables[&name.quoted];
+            if is_copy && table.hides_rows {
+                return Err(Error::fatal(format_args!(
+                    "{} has row security, so deletes could miss their rows. Give the sink's role BYPASSRLS",
+                    name.quoted
+                )));
+            }
             let matched = table.match_fields(&names, options.naming.quotes);
             match self.evolution.next_step(&demand, table, &matched) {
                 Ok(None) => {
@@ -194,7 +202,7 @@ impl Layouts {
                         skips_triggers,
                         has_cascades: table.is_referenced && !skips_triggers,
                         keeps_order: key.any(|it| !table.columns[it].has_one_text()),
-                        has_deferrable_key: table.has_deferrable_key,
+                        needs_merge: table.needs_merge,
                     });
                     self.remember(intent, &layout);
                     return Ok(Some(layout));
@@ -346,6 +354,7 @@ fn columns(
                     format: encode::for_column(&field.schema, &stored.cast),
                     placeholder: toast::placeholder(&field.schema),
                     is_fixed: stored.is_fixed,
+                    is_generated: stored.is_generated,
                     sequence: stored.sequence.clone(),
                     zone: demand.options.zone.clone().filter(|_| shows_zone),
                 })

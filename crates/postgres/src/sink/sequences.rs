@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::change::{Action, Change};
 use crate::wire::{Connection, Failure, literal};
 
-/// The sequence from which a column gets its default.
+/// A sequence that belongs to a column, or gives it its default.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Sequence {
     /// It is quoted.
@@ -16,7 +16,8 @@ pub(super) struct Sequence {
     max: i64,
 }
 
-/// The sequences of a table by their columns. `oid` is an expression.
+/// The sequences of a table by their columns. `oid` is an expression. The sequence of an identity column belongs to the
+/// partitioned table, and not to its partitions.
 pub(super) async fn read(
     session: &mut Connection,
     oid: &str,
@@ -25,11 +26,12 @@ pub(super) async fn read(
         "SELECT attname, seqrelid::regclass, has_sequence_privilege(seqrelid, 'SELECT') AND has_sequence_privilege(seqrelid, 'UPDATE'), \
            seqincrement < 0, seqmin, seqmax \
          FROM pg_attribute, LATERAL ( \
-           SELECT objid FROM pg_depend WHERE (classid, refclassid, refobjid, refobjsubid, deptype) \
-             = ('pg_class'::regclass, 'pg_class'::regclass, attrelid, attnum, 'i') \
+           SELECT objid FROM pg_depend WHERE (classid, refclassid, refobjid, refobjsubid) \
+             = ('pg_class'::regclass, 'pg_class'::regclass, attrelid, attnum) \
            UNION SELECT refobjid FROM pg_attrdef d JOIN pg_depend ON (classid, objid, refclassid) \
              = ('pg_attrdef'::regclass, d.oid, 'pg_class'::regclass) WHERE (adrelid, adnum) = (attrelid, attnum) \
-         ) used(id) JOIN pg_sequence ON seqrelid = id WHERE attrelid = {oid} AND (atthasdef OR attidentity <> '')"
+         ) used(id) JOIN pg_sequence ON seqrelid = id \
+         WHERE attrelid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors({oid}))) AND attnum > 0"
     );
     let mut sequences = Vec::new();
     for row in session.query(&sql).await? {

@@ -113,6 +113,9 @@ fn explain(failure: Failure, table: &str, action: &Action) -> Failure {
         "42P10" => failure.context(format_args!(
             "{table} has no unique index on the key of the records. Create one, or change {KEY_FIELDS}"
         )),
+        "23503" => failure.context(format_args!(
+            "cannot write to {table}. If it is a copy, whose rows can arrive before their parents, run {GRANT_FOR_TRIGGERS}"
+        )),
         _ => needs(failure, format_args!("needs {privileges} on it")).context(format_args!("cannot write to {table}")),
     }
 }
@@ -161,12 +164,12 @@ impl Sql<'_> {
         if !unchanged.is_empty() {
             statements.push(format!("SELECT FROM {given} WHERE NOT EXISTS (SELECT FROM {target} AS stored WHERE {same_key}) LIMIT 1"));
             statements.push(merge(&changed));
-        } else if self.0.has_deferrable_key {
-            let values = self.list(self.all(), ", ", |it| self.value(it));
+        } else if self.0.needs_merge {
+            let values = self.list(self.inserted(), ", ", |it| self.value(it));
             statements.push(format!(
                 "{} WHEN NOT MATCHED THEN INSERT ({}) OVERRIDING SYSTEM VALUE VALUES ({values})",
                 merge(&changed),
-                self.names(self.all())
+                self.names(self.inserted())
             ));
         } else {
             let update = self.update(&changed, |it| format!("excluded.{}", self.name(it)));
@@ -216,8 +219,8 @@ impl Sql<'_> {
 
     fn insert(&self) -> String {
         let (names, values) = (
-            self.names(self.all()),
-            self.list(self.all(), ", ", |it| self.value(it)),
+            self.names(self.inserted()),
+            self.list(self.inserted(), ", ", |it| self.value(it)),
         );
         format!(
             "INSERT INTO {} ({names}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {}",
@@ -269,12 +272,16 @@ impl Sql<'_> {
         &self.0.columns[position].quoted
     }
 
-    fn names(&self, positions: Range<usize>) -> String {
+    fn names(&self, positions: impl Iterator<Item = usize>) -> String {
         self.list(positions, ", ", |it| self.name(it).to_owned())
     }
 
     pub fn all(&self) -> Range<usize> {
         0..self.0.columns.len()
+    }
+
+    pub fn inserted(&self) -> impl Iterator<Item = usize> {
+        self.all().filter(|it| !self.0.columns[*it].is_generated)
     }
 
     pub fn key(&self) -> Range<usize> {

@@ -20,7 +20,10 @@ pub(super) struct Table {
     pub key: Vec<String>,
     pub key_constraint: Option<String>,
     pub has_unique_index: bool,
-    pub has_deferrable_key: bool,
+    /// Whether its primary key is deferrable or `WITHOUT OVERLAPS`. `ON CONFLICT` refuses both.
+    pub needs_merge: bool,
+    /// Whether policies of row security apply to this role.
+    pub hides_rows: bool,
     /// Whether a foreign key refers to it.
     pub is_referenced: bool,
     pub can_truncate: bool,
@@ -76,8 +79,8 @@ impl Table {
         let sql = format!(
             "SELECT relkind, obj_description(c.oid, 'pg_class') = {}, has_table_privilege(c.oid, 'TRUNCATE') AND relkind IN ('r', 'p'), \
                EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique), \
-               EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND NOT indimmediate), \
-               is_referenced, has_triggers, trigger, has_parameter_privilege('session_replication_role', 'SET') \
+               EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND (indisexclusion OR NOT indimmediate)), \
+               is_referenced, has_triggers, trigger, has_parameter_privilege('session_replication_role', 'SET'), row_security_active(c.oid) \
              FROM pg_class c, LATERAL ( \
                SELECT bool_or(confrelid = tgrelid) AS is_referenced, bool_or(tgenabled = 'O') AS has_triggers, \
                  min(tgname::text) FILTER (WHERE tgenabled = 'O' AND NOT tgisinternal) AS trigger \
@@ -94,11 +97,12 @@ impl Table {
             is_own: row.is_true(1),
             can_truncate: row.is_true(2),
             has_unique_index: row.is_true(3),
-            has_deferrable_key: row.is_true(4),
+            needs_merge: row.is_true(4),
             is_referenced: row.is_true(5),
             has_triggers: row.is_true(6),
             trigger: row.optional(7).map(str::to_owned),
             is_granted_to_skip: row.is_true(8),
+            hides_rows: row.is_true(9),
             ..Table::default()
         };
         let sql = format!(
@@ -129,7 +133,7 @@ impl Table {
             };
             table.columns.insert(row.get(0)?, stored);
         }
-        if table.columns.values().any(|it| it.has_default) {
+        if !table.is_own || table.columns.values().any(|it| it.has_default) {
             for (name, sequence) in sequences::read(session, &oid).await? {
                 table
                     .columns
