@@ -243,6 +243,25 @@ def a_copy_stops_if_row_security_could_hide_its_rows(server: Postgres, broker: B
     copy.has("2")
 
 
+def outdated_rows_make_room_in_each_kind_of_index(server: Postgres, broker: Broker, worker: Worker) -> None:
+    """The update of row 1 gets no event, because its large value is gone when the source reads it."""
+    indexes = {
+        "plain": "UNIQUE (n)",
+        "nulls": "other int, UNIQUE NULLS NOT DISTINCT (n, other)",
+        "computed": "twice int GENERATED ALWAYS AS (2 * n) STORED UNIQUE",
+        "booked": "EXCLUDE USING gist (int4range(n, n + 2) WITH &&)",
+    }
+    tables = "".join(f"CREATE TABLE {name} (id int PRIMARY KEY, n int, body text, {index}); ALTER TABLE {name} ALTER body SET STORAGE EXTERNAL;" for name, index in indexes.items())
+    with Pair(server, broker, worker, "room", tables, tables) as pair:
+        pair.start_source(*indexes)
+        pair.start_sink(*indexes)
+        pair.change("".join(f"INSERT INTO {it} VALUES (1, 1, repeat('x', 9000));" for it in indexes))
+        for table in indexes:
+            pair.is_equal(table, "id, n")
+            pair.change(f"BEGIN; UPDATE {table} SET n = 5; INSERT INTO {table} VALUES (2, 1); DELETE FROM {table} WHERE id = 1; COMMIT")
+            pair.is_equal(table)
+
+
 def a_role_with_few_privileges_is_told_what_it_lacks(server: Postgres, broker: Broker, worker: Worker) -> None:
     tables = """CREATE USER modest PASSWORD 'made-up'; CREATE TABLE t (id serial PRIMARY KEY, n int);
         CREATE TABLE ottla_connect_offsets (connector text, topic text, partition integer, next_offset bigint NOT NULL, topic_id text, PRIMARY KEY (connector, topic, partition));
@@ -296,6 +315,7 @@ SLOW_STORIES = [
     a_snapshot_can_overtake_changes_of_a_unique_value,
     partitions_and_rare_keys_can_have_the_definitions_of_their_source,
     a_copy_stops_if_row_security_could_hide_its_rows,
+    outdated_rows_make_room_in_each_kind_of_index,
     a_role_with_few_privileges_is_told_what_it_lacks,
     files_show_that_a_source_has_started_anew,
 ]

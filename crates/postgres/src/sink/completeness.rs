@@ -323,9 +323,9 @@ impl<E: Env> PostgresSink<E> {
             for entry in &topic.entries {
                 let key = format!("displaced rows of {}", entry.target);
                 if entry.displaced > 0 {
-                    let cause = "Rows are missing, because a snapshot has given their values in a unique index to other rows. \
+                    let cause = "Rows are missing, because newer rows conflict with them in a unique index or an exclusion constraint. \
                                  They return with their next change.";
-                    let remedy = "If this warning outlasts the snapshot, the source's table lacks that index. \
+                    let remedy = "If this warning stays after the sink has caught up, the source's table lacks that index. \
                                   Then drop the index and truncate this table, so that the sink fills it again.";
                     self.context
                         .raise(key, Trouble::warning(&entry.target, cause, remedy));

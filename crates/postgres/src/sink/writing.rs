@@ -98,7 +98,10 @@ impl<E: Env> PostgresSink<E> {
                 .for_each(|it| it.read_ms = read_ms);
         }
         match self.write_group(&[change], lacks).await {
-            Err(failure) if failure.code() == "23505" && self.may_displace(change, record) => {
+            Err(failure)
+                if matches!(failure.code(), "23505" | "23P01")
+                    && self.may_displace(change, record) =>
+            {
                 self.session.query("ROLLBACK TO record").await?;
                 match self.displace(change).await {
                     Ok(()) => self.write_group(&[change], lacks).await,
