@@ -262,6 +262,49 @@ def outdated_rows_make_room_in_each_kind_of_index(server: Postgres, broker: Brok
             pair.is_equal(table)
 
 
+def a_copy_with_older_rows_is_replaced_or_named(server: Postgres, broker: Broker, worker: Worker) -> None:
+    tables = """CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (n int); ALTER TABLE u REPLICA IDENTITY FULL;
+        INSERT INTO t VALUES (1), (2); INSERT INTO u VALUES (1)"""
+    with Pair(server, broker, worker, "older", tables) as pair:
+        pair.start_source("t", "u")
+        # A connector with another name has filled the copy.
+        worker.put("earlier", sink(server, pair.copy, [pair.topic("t"), pair.topic("u")], **{"table.name.format": "${source.table}"}))
+        pair.is_equal("t")
+        pair.is_equal("u")
+        worker.call("DELETE", "/connectors/earlier")
+        until("the sink to end", lambda: not server.sql("postgres", f"SELECT 1 FROM pg_stat_activity WHERE datname = '{pair.copy}'"))
+        pair.change_and_trim("t", "DELETE FROM t WHERE id = 1")
+        pair.start_sink("t", "u")
+        pair.change("INSERT INTO u VALUES (2)")
+        pair.is_equal("t")
+        pair.is_equal("u")
+        # Only one table is restored. A rewrite is no loss.
+        server.sql(pair.copy, "BEGIN; TRUNCATE t; INSERT INTO t VALUES (1); COMMIT; INSERT INTO u VALUES (7); VACUUM FULL u")
+        pair.change("INSERT INTO t VALUES (3); INSERT INTO u VALUES (3)")
+        pair.is_equal("t")
+        until("the last row", lambda: rows(server, pair.copy, "u") == ["(1)", "(2)", "(3)", "(7)"])
+        # The sink does not know where these rows come from.
+        server.sql(pair.copy, "CREATE TABLE loaded_t (id int PRIMARY KEY); INSERT INTO loaded_t VALUES (1)")
+        worker.put("loaded", sink(server, pair.copy, [pair.topic("t")], **{"table.name.format": "loaded_${source.table}"}))
+        until("the warning", lambda: "had rows before" in str(worker.tasks("loaded")))
+        server.sql(pair.copy, "TRUNCATE loaded_t")
+        until("the right rows", lambda: rows(server, pair.copy, "loaded_t") == rows(server, pair.name, "t"))
+        worker.call("DELETE", "/connectors/loaded")
+
+
+def the_table_of_a_changed_router_gets_all_rows(server: Postgres, broker: Broker, worker: Worker) -> None:
+    router = {"table.name.format": "${topic}", "transforms": "route", "transforms.route.type": "RegexRouter", "transforms.route.regex": ".*"}
+    with Pair(server, broker, worker, "routed", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)") as pair:
+        pair.start_source("t")
+        pair.start_sink("t", **router, **{"transforms.route.replacement": "first"})
+        until("the first table", lambda: rows(server, pair.copy, "first"))
+        pair.aim("stop")
+        pair.change("INSERT INTO t VALUES (2)")
+        pair.start_sink("t", **router, **{"transforms.route.replacement": "t"})
+        pair.aim("resume")
+        pair.is_equal("t")
+
+
 def a_role_with_few_privileges_is_told_what_it_lacks(server: Postgres, broker: Broker, worker: Worker) -> None:
     tables = """CREATE USER modest PASSWORD 'made-up'; CREATE TABLE t (id serial PRIMARY KEY, n int);
         CREATE TABLE ottla_connect_offsets (connector text, topic text, partition integer, next_offset bigint NOT NULL, topic_id text, PRIMARY KEY (connector, topic, partition));
@@ -316,6 +359,8 @@ SLOW_STORIES = [
     partitions_and_rare_keys_can_have_the_definitions_of_their_source,
     a_copy_stops_if_row_security_could_hide_its_rows,
     outdated_rows_make_room_in_each_kind_of_index,
+    a_copy_with_older_rows_is_replaced_or_named,
+    the_table_of_a_changed_router_gets_all_rows,
     a_role_with_few_privileges_is_told_what_it_lacks,
     files_show_that_a_source_has_started_anew,
 ]

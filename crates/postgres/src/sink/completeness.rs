@@ -6,10 +6,11 @@
 
 use connect::{Assignment, Env, Error, EventKind, Gap, GapCause, Result, SinkRecord, Trouble};
 
-use super::PostgresSink;
 use super::change::{Intent, Operation};
 use super::registry::{Entry, Need, REGISTRY_TABLE};
 use super::settings::{InsertMode, TABLE_NAME};
+use super::table::Table;
+use super::{PostgresSink, needs};
 use crate::wire::literal;
 
 const NO_SOURCE: &str = "The copy would be incomplete, and these workers have no source that repeats this table's snapshot. \
@@ -19,8 +20,10 @@ const NO_SOURCE: &str = "The copy would be incomplete, and these workers have no
 #[derive(Debug, PartialEq, Eq)]
 enum Fate {
     Same,
-    /// It has other files. It was truncated if it is empty, and else rewritten or restored with the whole database.
+    /// It has other files, after a truncation or a rewrite.
     Moved,
+    /// It was restored together with the registry.
+    Restored,
     /// It is missing, or another table has its name.
     Lost,
 }
@@ -86,7 +89,8 @@ impl<E: Env> PostgresSink<E> {
         for (topic, entry) in changed {
             let is_lost = match fate(entry.mark.as_deref(), entry.found.as_deref()) {
                 Fate::Same => false,
-                Fate::Moved => !self.has_rows(&entry.target).await?,
+                Fate::Moved => !self.has_kept_rows(&entry.target).await?,
+                Fate::Restored => !self.has_rows(&entry.target).await?,
                 Fate::Lost => true,
             };
             if is_lost {
@@ -108,9 +112,35 @@ impl<E: Env> PostgresSink<E> {
         Ok(())
     }
 
-    pub(super) async fn has_rows(&mut self, table: &str) -> Result<bool> {
-        let sql = format!("SELECT EXISTS (SELECT FROM {table})");
-        Ok(self.session.query_one(&sql).await?.is_true(0))
+    pub(super) async fn has_rows(&mut self, target: &str) -> Result<bool> {
+        self.has_row_that(target, "true").await
+    }
+
+    /// Whether a table with new files still has its rows. `VACUUM FULL` keeps their transactions, and a rewrite alters a
+    /// column. The rows that were loaded behind a truncation are no older than the files.
+    async fn has_kept_rows(&mut self, target: &str) -> Result<bool> {
+        let is_kept = format!(
+            "(SELECT relkind <> 'r' OR age(stored.xmin) NOT BETWEEN 0 AND age(c.xmin) \
+               OR EXISTS (SELECT FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND a.xmin = c.xmin) \
+             FROM pg_class c WHERE c.oid = to_regclass({}))",
+            literal(target)
+        );
+        self.has_row_that(target, &is_kept).await
+    }
+
+    /// Whether the table has a first row, and that meets `condition`.
+    async fn has_row_that(&mut self, target: &str, condition: &str) -> Result<bool> {
+        let table = Table::read(&mut self.session, target).await?;
+        if !table.exists {
+            return Ok(false);
+        }
+        let sql = format!(
+            "SELECT {condition} FROM {}{target} AS stored LIMIT 1",
+            table.only()
+        );
+        let rows = self.session.query(&sql).await;
+        let rows = rows.map_err(|it| needs(it, format_args!("needs SELECT on {target}")))?;
+        Ok(rows.first().is_some_and(|it| it.is_true(0)))
     }
 
     pub(super) fn can_ask(&self, topic: &str) -> bool {
@@ -151,17 +181,33 @@ impl<E: Env> PostgresSink<E> {
             && known.need.is_none()
             && !known.is_accepted
             && self.offsets.has_stored(&record.original.at);
+        let is_new_copy =
+            is_copy && !is_under_way && self.registry.entries(topic, target).next().is_none();
+        // A router has sent the table's earlier rows elsewhere.
+        let is_rerouted = is_new_copy
+            && event.begin.is_none()
+            && (known.entries.iter()).any(|it| it.is_written && it.source == intent.source);
+        let (need, is_accepted) = (known.need, known.is_accepted);
+        let is_inherited =
+            is_new_copy && !is_accepted && self.inherits_rows(intent, target).await?;
         let entry = Entry {
             route: intent.topic.to_owned(),
             source: intent.source.map(str::to_owned),
             target: target.to_owned(),
             is_copy,
-            is_written: is_under_way,
+            is_written: is_under_way || is_inherited,
             topic_id: self.facts[topic].id.clone(),
             ..Entry::default()
         };
-        self.change_registry(topic, &self.registry.add(topic, &entry))
-            .await?;
+        let mut sql = self.registry.add(topic, &entry);
+        if is_rerouted {
+            sql += &self.note_new_route(topic, target, need);
+        } else if is_inherited && need == Some(Need::Rows) {
+            // The snapshot that was asked for serves this need too.
+            let word = literal(Need::Replacement.word());
+            sql += &self.registry.set_topic(topic, &[("needs", &word)]);
+        }
+        self.change_registry(topic, &sql).await?;
         let is_missing = self
             .registry
             .entries(topic, target)
@@ -186,6 +232,43 @@ impl<E: Env> PostgresSink<E> {
             self.context.raise(REGISTRY_TABLE, trouble);
         }
         Ok(is_copy)
+    }
+
+    /// The statement that gets a snapshot for a table to which a router has turned. A router that follows the time does
+    /// that on purpose, so it is no reason to stop.
+    fn note_new_route(&self, topic: &str, target: &str, need: Option<Need>) -> String {
+        if self.can_ask(topic) {
+            return self.registry.set_need(topic, need.max(Some(Need::Rows)));
+        }
+        let cause = "Earlier rows of its topic have gone to another table, and the sink cannot ask for a snapshot.";
+        let remedy = "If this table shall have all rows, truncate it, so that the sink reads the topic again.";
+        (self.context).raise(
+            format!("route of {topic}"),
+            Trouble::loss(target, cause, remedy),
+        );
+        String::new()
+    }
+
+    /// Whether a new copy has rows that a connector with another name has taken from the same topic. The sink replaces
+    /// those. It does not know where any other rows come from, so it only warns of them.
+    async fn inherits_rows(&mut self, intent: &Intent<'_>, target: &str) -> Result<bool> {
+        // Each writer is in the registry before its first row is in the table.
+        if !self.follows_deletes() || self.options.starts_at_end || !self.has_rows(target).await? {
+            return Ok(false);
+        }
+        let writers = self.registry.writers(&mut self.session, target).await?;
+        if writers.is_empty() {
+            let cause = "This table had rows before the sink wrote to it. So it can have rows that its source has deleted, \
+                         and without a key it can have rows twice.";
+            let remedy = "Find such rows with ottla-connect verify, or truncate the table, so that the sink fills it again.";
+            (self.context).raise(
+                format!("surplus in {target}"),
+                Trouble::loss(target, cause, remedy),
+            );
+        }
+        Ok(writers
+            .iter()
+            .any(|it| !it.is_own && it.topic == intent.original_topic))
     }
 
     /// A fixed name merges topics on purpose. A placeholder suggests that each should have its own table.
@@ -346,6 +429,7 @@ fn fate(mark: Option<&str>, found: Option<&str>) -> Fate {
     };
     match old.zip(new).position(|(old, new)| old != new) {
         None => Fate::Same,
+        Some(0) => Fate::Restored,
         Some(1) => Fate::Lost,
         Some(_) => Fate::Moved,
     }
@@ -364,7 +448,13 @@ mod tests {
             Some("7/8/9"),
             None,
         ];
-        let fates = [Fate::Same, Fate::Moved, Fate::Lost, Fate::Moved, Fate::Lost];
+        let fates = [
+            Fate::Same,
+            Fate::Moved,
+            Fate::Lost,
+            Fate::Restored,
+            Fate::Lost,
+        ];
         assert_eq!(found.map(|it| fate(Some("1/2/3"), it)), fates);
         assert_eq!(fate(None, Some("1/2/3")), Fate::Same);
     }

@@ -240,7 +240,7 @@ impl<E: Env> PostgresSink<E> {
         Ok(is_enabled && self.follows_deletes() && !self.is_shared(target).await?)
     }
 
-    fn follows_deletes(&self) -> bool {
+    pub(super) fn follows_deletes(&self) -> bool {
         self.options.keeps_rows() && self.options.deletes
     }
 

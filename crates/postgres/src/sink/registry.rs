@@ -83,7 +83,7 @@ pub(super) struct Writer {
 impl Need {
     const ALL: [Need; 3] = [Need::Unknown, Need::Rows, Need::Replacement];
 
-    fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Need::Unknown => "unknown",
             Need::Rows => "rows",
