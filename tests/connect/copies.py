@@ -305,6 +305,14 @@ def the_table_of_a_changed_router_gets_all_rows(server: Postgres, broker: Broker
         pair.is_equal("t")
 
 
+def a_sink_does_not_write_to_the_table_of_its_source(server: Postgres, broker: Broker, worker: Worker) -> None:
+    with Pair(server, broker, worker, "circle", "CREATE TABLE t (n int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1)") as pair:
+        pair.start_source("t")
+        pair.start_sink("t", **{"database.dbname": pair.name})
+        until("the refusal", lambda: "the source's slot" in pair.trace())
+        assert rows(server, pair.name, "t") == ["(1)"]
+
+
 def a_role_with_few_privileges_is_told_what_it_lacks(server: Postgres, broker: Broker, worker: Worker) -> None:
     tables = """CREATE USER modest PASSWORD 'made-up'; CREATE TABLE t (id serial PRIMARY KEY, n int);
         CREATE TABLE ottla_connect_offsets (connector text, topic text, partition integer, next_offset bigint NOT NULL, topic_id text, PRIMARY KEY (connector, topic, partition));
@@ -361,6 +369,7 @@ SLOW_STORIES = [
     outdated_rows_make_room_in_each_kind_of_index,
     a_copy_with_older_rows_is_replaced_or_named,
     the_table_of_a_changed_router_gets_all_rows,
+    a_sink_does_not_write_to_the_table_of_its_source,
     a_role_with_few_privileges_is_told_what_it_lacks,
     files_show_that_a_source_has_started_anew,
 ]

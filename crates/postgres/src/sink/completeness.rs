@@ -11,7 +11,8 @@ use super::registry::{Entry, Need, REGISTRY_TABLE};
 use super::settings::{InsertMode, TABLE_NAME};
 use super::table::Table;
 use super::{PostgresSink, needs};
-use crate::wire::literal;
+use crate::source;
+use crate::wire::{identifier, literal};
 
 const NO_SOURCE: &str = "The copy would be incomplete, and these workers have no source that repeats this table's snapshot. \
     Empty the copy, and let its source take a new snapshot. Then, or to go on with the copy as it is";
@@ -175,6 +176,7 @@ impl<E: Env> PostgresSink<E> {
         if is_anonymous || self.registry.entries(topic, target).any(is_own) {
             return Ok(is_copy);
         }
+        self.refuse_own_source(intent, target).await?;
         self.registry.load(&mut self.session, Some(topic)).await?;
         let known = &self.registry.topics[topic];
         let is_under_way = known.entries.is_empty()
@@ -232,6 +234,27 @@ impl<E: Env> PostgresSink<E> {
             self.context.raise(REGISTRY_TABLE, trouble);
         }
         Ok(is_copy)
+    }
+
+    /// A sink with its source's host would overwrite the application's rows with older ones, without end. A copy can have
+    /// the source's names and even its publication, but not its slot.
+    async fn refuse_own_source(&mut self, intent: &Intent<'_>, target: &str) -> Result<()> {
+        let [schema, table, database, prefix] = intent.source;
+        if target != format!("{}.{}", identifier(schema), identifier(table)) {
+            return Ok(());
+        }
+        let sql = format!(
+            "SELECT FROM pg_replication_slots WHERE database = current_database() AND (database, slot_name) = ({}, {})",
+            literal(database),
+            literal(&source::default_name(prefix))
+        );
+        match self.session.query(&sql).await?.is_empty() {
+            true => Ok(()),
+            false => Err(Error::fatal(format_args!(
+                "{target} is the table from which these events come, because its database has the source's slot. Change the \
+                 sink's database or {TABLE_NAME}. If this server is a clone, drop the slot in it"
+            ))),
+        }
     }
 
     /// The statement that gets a snapshot for a table to which a router has turned. A router that follows the time does

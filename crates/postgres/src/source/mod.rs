@@ -58,6 +58,7 @@ use env::{Clock, Mono};
 use self::ledger::{Ledger, Want};
 use self::offset::Offset;
 use self::options::Options;
+pub(crate) use self::options::default_name;
 use self::repeat::{Repeats, TURN};
 use self::stream::Stream;
 use self::survey::Survey;

@@ -62,8 +62,7 @@ impl Options {
         let prefix = settings
             .optional(PREFIX)
             .unwrap_or_else(|| settings.string(SERVER_NAME));
-        let mut default_name = format!("ottla_{}", prefix.to_lowercase().replace(['.', '-'], "_"));
-        default_name.truncate(NAME_BYTES_MAX);
+        let default_name = default_name(prefix);
         let name = |setting| {
             settings
                 .optional(setting)
@@ -196,4 +195,11 @@ impl Options {
     pub fn skips(&self, operation: &str) -> bool {
         self.skipped.iter().any(|it| it == operation)
     }
+}
+
+/// The name of the slot and of the publication, unless a setting gives another.
+pub(crate) fn default_name(prefix: &str) -> String {
+    let mut name = format!("ottla_{}", prefix.to_lowercase().replace(['.', '-'], "_"));
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    name
 }
