@@ -1,6 +1,7 @@
 """Stories about `ottla-connect verify`."""
 
 import json
+import subprocess
 import threading
 import time
 from collections import Counter
@@ -177,6 +178,13 @@ def verify_follows_the_settings(server: Postgres, broker: Broker, worker: Worker
     server.sql("mapped_copy", "UPDATE everywhere SET title = 'c' WHERE id = 2; INSERT INTO everywhere (id) VALUES (3)")
     assert named(report(worker, "mapped", 0, "--repair")) == {"everywhere different_row id=2 Name": 1, "everywhere extra_row id=3": 1}
 
+    # A table that both connectors choose must have a copy. A sequence without a column is only named.
+    server.sql("mapped_copy", "CREATE SEQUENCE loose; CREATE SEQUENCE moved; SELECT setval('moved', 7)")
+    file = broker.folder / "chosen.json"
+    file.write_text(json.dumps(source(server, "mapped") | own | {"name": "mapped", "schema.include.list": "public"}))
+    code, text = verify(worker, file, "mapped-copy")
+    assert code == 3 and "public.cache: the source does not read it" in text and "public.loose: No column" in text and "moved" not in text, text
+
     # The rows of another source are no extra rows.
     server.create("north", "CREATE TABLE north (id int PRIMARY KEY); INSERT INTO north VALUES (4)")
     worker.put("north", source(server, "north", **{"topic.prefix": "mapped.north"}))
@@ -221,6 +229,25 @@ def repair_of_own_definitions(server: Postgres, _: Broker, worker: Worker) -> No
     counts = {it["copy"]: (it["state"], it["missing"], it["extra"], len(it["differences"])) for it in tables}
     assert counts == {"public.moods": ("repaired", 0, 1, 1), "public.numbers": ("repaired", 1100, 3000, 2), "public.users": ("repaired", 1, 1, 2)}, tables
     assert server.sql("own_copy", "TABLE moods") == ["ok|Ann"]
+
+
+@story
+def verify_late_standby(server: Postgres, broker: Broker, worker: Worker) -> None:
+    """The command reads a standby that lacks a new row. That row of the copy is not extra."""
+    start(server, worker, "ahead", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+    report(worker, "ahead", 0)
+    with Postgres() as standby:
+        base = standby.folder / "base"
+        subprocess.run(server.command("pg_basebackup", "-c", "fast", "--no-sync", "-D", base), check=True, cwd=standby.folder, **standby.owner)
+        (base / "postgresql.auto.conf").write_text(f"port = {standby.port}\nunix_socket_directories = '{standby.folder}'\n")
+        (base / "standby.signal").touch()
+        standby.restore(base)
+        server.sql("ahead", "INSERT INTO t VALUES (2)")
+        report(worker, "ahead", 0)
+        file = broker.folder / "standby.json"
+        file.write_text(json.dumps(source(standby, "ahead") | {"name": "ahead"}))
+        code, text = verify(worker, file, "ahead-copy", "--repair", "--wait", "2s")
+    assert server.sql("ahead_copy", "SELECT count(*) FROM t") == ["2"] and code == 6 and "standby that is behind" in text, text
 
 
 @story

@@ -64,6 +64,11 @@ pub trait Replica: Send {
     /// All tables of the system that could have been a copy.
     fn tables(&mut self) -> Pending<'_, Vec<Name>>;
 
+    /// The other objects that an application needs and the sink does not copy, each with sentences that say what to do.
+    fn omissions(&mut self) -> Pending<'_, Vec<(Name, String)>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// What the sink would do with a record. `None` if it would change nothing.
     fn place<'a>(&'a mut self, record: &'a SinkRecord) -> Pending<'a, Option<Place>>;
 
@@ -140,6 +145,8 @@ pub enum Reading {
     Read,
     /// The settings leave it out, or its rows come under another name.
     LeftOut,
+    /// The settings leave the choice to the source's system, and these words say why it is not read.
+    Unchosen(String),
     /// The settings choose it, but these words say why it is not read.
     Unread(String),
 }

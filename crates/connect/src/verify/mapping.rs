@@ -59,7 +59,12 @@ impl<E: Env> Ends<'_, E> {
             match &table.reading {
                 Reading::LeftOut if !is_named => continue,
                 Reading::LeftOut => outcome.note("The source's settings leave it out.".to_owned()),
-                Reading::Unread(why) => {
+                Reading::Unread(why) if self.is_awaited(&table.name).await? => {
+                    outcome.error = Some(format!(
+                        "the source does not read it, because {why}. Follow the advice in the source's status"
+                    ));
+                }
+                Reading::Unread(why) | Reading::Unchosen(why) => {
                     outcome.note(format!("The source does not read it: {why}."))
                 }
                 Reading::Read => match self.route(table).await {
@@ -84,6 +89,13 @@ impl<E: Env> Ends<'_, E> {
                 };
                 outcome.add(Kind::LeftoverTable, Vec::new(), true);
                 others.push(outcome);
+            }
+            for (name, why) in self.replica.omissions().await? {
+                others.push(Outcome {
+                    tables: vec![name.to_string()],
+                    notes: vec![why],
+                    ..Outcome::default()
+                });
             }
         } else {
             let is_wanted = |it: &Route| wanted.contains(&it.table.name.to_string());
@@ -286,6 +298,12 @@ impl<E: Env> Ends<'_, E> {
             }
         }
         Ok(leftovers)
+    }
+
+    /// Whether the sink would copy a table with this name.
+    async fn is_awaited(&mut self, name: &Name) -> Result<bool> {
+        let copy = self.copy_of(name.clone()).await?;
+        Ok(copy.is_some_and(|(topic, _)| self.is_subscribed(&topic)))
     }
 
     /// The topic and the copy that a table with this name would have.

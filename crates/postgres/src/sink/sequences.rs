@@ -47,6 +47,13 @@ pub(super) async fn read(
     Ok(sequences)
 }
 
+/// A query for the sequences that no column uses, and that were never set. The sink cannot move them.
+pub(super) const UNFOLLOWED: &str = "SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+    WHERE relkind = 'S' AND relpersistence <> 't' \
+      AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid) = ('pg_class'::regclass, c.oid) AND deptype IN ('a', 'i', 'e')) \
+      AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, refclassid, refobjid) = ('pg_attrdef'::regclass, 'pg_class'::regclass, c.oid)) \
+      AND NOT EXISTS (SELECT FROM pg_sequences s WHERE (schemaname, sequencename) = (nspname, relname) AND s.last_value IS NOT NULL)";
+
 /// The statements that move the sequences past these changes. The lock keeps two tasks from moving one back.
 pub(super) fn advance(changes: &[Change]) -> String {
     let mut furthest = BTreeMap::<&Sequence, i64>::new();

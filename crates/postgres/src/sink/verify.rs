@@ -8,7 +8,7 @@ use super::naming::TableName;
 use super::settings::{InsertMode, Options};
 use super::statement::SKIP_TRIGGERS;
 use super::table::Table;
-use super::{OFFSETS_TABLE, REGISTRY_TABLE, connect, needs};
+use super::{OFFSETS_TABLE, REGISTRY_TABLE, connect, needs, sequences};
 use crate::verify::{Filter, Reader, Role, SILENCE_MAX, VERSION, quoted};
 use crate::wire::{Connection, identifier, literal};
 
@@ -38,12 +38,16 @@ impl<E: Env> Replica for Database<E> {
                        WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND c.oid >= 16384 \
                        AND NOT relispartition AND NOT starts_with(relname, 'ottla_connect_') \
                        AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = ('pg_class'::regclass, c.oid, 'e'))";
-            let mut names = Vec::new();
-            for row in self.reader.query(sql).await? {
-                let (schema, table) = (row.get(0)?, row.get(1)?);
-                names.push(Name { schema, table });
-            }
-            Ok(names)
+            self.names(sql).await
+        })
+    }
+
+    fn omissions(&mut self) -> Pending<'_, Vec<(Name, String)>> {
+        Box::pin(async move {
+            let why = "No column uses this sequence, so the sink does not move it. Set it with setval before an \
+                       application writes to the copy.";
+            let names = self.names(sequences::UNFOLLOWED).await?;
+            Ok(names.into_iter().map(|it| (it, why.to_owned())).collect())
         })
     }
 
@@ -55,7 +59,7 @@ impl<E: Env> Replica for Database<E> {
             self.session = Some((session, schema));
             if let Some(place) = place
                 .as_ref()
-                .filter(|it| it.values.iter().any(|it| it.0 == DELETED))
+                .filter(|it| !record.is_envelope() && it.values.iter().any(|it| it.0 == DELETED))
             {
                 let filter = Filter::NotMarked(DELETED.to_owned());
                 self.reader.filters.insert(place.table.clone(), filter);
@@ -124,6 +128,15 @@ impl<E: Env> Replica for Database<E> {
 }
 
 impl<E: Env> Database<E> {
+    async fn names(&mut self, sql: &str) -> Result<Vec<Name>> {
+        let mut names = Vec::new();
+        for row in self.reader.query(sql).await? {
+            let (schema, table) = (row.get(0)?, row.get(1)?);
+            names.push(Name { schema, table });
+        }
+        Ok(names)
+    }
+
     /// A caller that fails keeps the session, so the next one opens another.
     async fn take_session(&mut self) -> Result<(Connection, String)> {
         let (mut session, schema) = match self.session.take() {

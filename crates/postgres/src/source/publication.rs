@@ -101,6 +101,13 @@ pub(super) fn is_managed(settings: &Settings, survey: &Survey) -> bool {
         && (mode == "filtered" || mode == "all_tables" && survey.publication.is_own)
 }
 
+/// Whether the filters choose the tables. Otherwise the user's publication does.
+pub(super) fn expects_all(settings: &Settings, options: &Options, survey: &Survey) -> bool {
+    is_managed(settings, survey)
+        || survey.publication.has_all
+        || !(options.tables.included.is_empty() && options.schemas.included.is_empty())
+}
+
 /// Why publishing a table would make PostgreSQL refuse statements of the application, and what to do about it.
 pub(super) fn harm(survey: &Survey, oid: u32) -> Option<(String, &'static str)> {
     let (class, operations) = (&survey.classes[&oid], &survey.publication.operations);

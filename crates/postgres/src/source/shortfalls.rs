@@ -20,16 +20,13 @@ pub(super) fn find(
     survey: &Survey,
     failures: &Failures,
 ) -> Vec<Trouble> {
-    let is_managed = publication::is_managed(settings, survey);
     let review = Review {
         options,
         survey,
         failures,
-        is_managed,
+        is_managed: publication::is_managed(settings, survey),
         is_users_choice: settings.string(AUTOCREATE) == "disabled" || !options.streams,
-        expects_all: is_managed
-            || survey.publication.has_all
-            || !(options.tables.included.is_empty() && options.schemas.included.is_empty()),
+        expects_all: publication::expects_all(settings, options, survey),
         read_parents: survey
             .tables
             .keys()
@@ -65,7 +62,7 @@ struct Review<'a> {
     is_managed: bool,
     /// Whether the user alone answers for what the publication does to the application.
     is_users_choice: bool,
-    /// Whether the filters choose the tables. Otherwise the user's publication does.
+    /// See [`publication::expects_all`].
     expects_all: bool,
     /// The partitioned tables of which some partition is read.
     read_parents: BTreeSet<u32>,

@@ -13,6 +13,7 @@ use super::events::envelope_schema;
 use super::ledger::Ledger;
 use super::offset::Offset;
 use super::options::Options;
+use super::publication;
 use super::settings::VIA_ROOT;
 use super::slot::WAL_END;
 use super::survey::{self, Class, Survey};
@@ -22,6 +23,7 @@ use crate::wire::{Connection, Purpose};
 
 /// A longer condition becomes a request for the whole table.
 const CONDITION_BYTES_MAX: usize = 60 << 10;
+const NOT_IN_WAL: &str = "its changes are not in the WAL";
 const FLUSH_POLL: Duration = Duration::from_millis(50);
 
 struct Database<E: Env> {
@@ -31,6 +33,8 @@ struct Database<E: Env> {
     /// The session for surveys.
     catalog: Option<Connection>,
     oids: BTreeMap<Name, u32>,
+    /// The connector's first position that was seen behind the last mark.
+    reached: Option<Lsn>,
 }
 
 pub(super) fn side<E: Env>(context: &Context<E>) -> Side {
@@ -41,6 +45,7 @@ pub(super) fn side<E: Env>(context: &Context<E>) -> Side {
         options,
         catalog: None,
         oids: BTreeMap::new(),
+        reached: None,
     }))
 }
 
@@ -62,6 +67,18 @@ impl<E: Env> Original for Database<E> {
                     None => self.reader.filters.remove(&table.name),
                 };
                 tables.push(table);
+            }
+            let foreign = survey.foreign.iter().map(|(it, _)| it);
+            for place in foreign.filter(|it| self.options.reads(&it.schema, &it.name)) {
+                tables.push(Listed {
+                    name: Name {
+                        schema: place.schema.clone(),
+                        table: place.name.clone(),
+                    },
+                    reading: self.unread(&survey, NOT_IN_WAL.to_owned()),
+                    columns: Vec::new(),
+                    key: Vec::new(),
+                });
             }
             Ok(tables)
         })
@@ -125,6 +142,7 @@ impl<E: Env> Original for Database<E> {
                 "SELECT {WAL_END}, CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_insert_lsn() END, \
                  setting FROM pg_settings WHERE name = 'wal_writer_delay'"
             );
+            self.reached = None;
             let (clock, mut first) = (self.context.env().clock().clone(), None);
             loop {
                 let row = self.reader.query(&sql).await?.pop().ok_or(Malformed)?;
@@ -164,6 +182,12 @@ impl<E: Env> Original for Database<E> {
                 Ledger::parse(&self.options.prefix, offsets)?,
                 self.survey().await?,
             );
+            // Otherwise the new rows of the copy would pass for extra ones, and a repair would delete them.
+            if survey.wal_end < *self.reached.get_or_insert(offset.position.0) {
+                return Ok(all(
+                    "has read changes that this server lacks, which may be a standby that is behind",
+                ));
+            }
             let delay = |name: &Name| {
                 let oid = *self.oids.get(name)?;
                 let is_requested = offsets.iter().any(|(partition, offset)| {
@@ -234,6 +258,13 @@ impl<E: Env> Database<E> {
         Ok(survey)
     }
 
+    fn unread(&self, survey: &Survey, why: String) -> Reading {
+        match publication::expects_all(self.context.settings(), &self.options, survey) {
+            true => Reading::Unread(why),
+            false => Reading::Unchosen(why),
+        }
+    }
+
     fn list(&self, survey: &Survey, oid: u32, class: &Class) -> Listed {
         let shape = survey.tables.get(&oid).map(|it| &it.shape);
         let columns = shape.map_or(&[][..], |it| &it.columns);
@@ -243,13 +274,11 @@ impl<E: Env> Database<E> {
         let reading = match shape {
             Some(_) => Reading::Read,
             None if !is_chosen || survey.covers(oid) => Reading::LeftOut,
-            None if !class.is_logged => {
-                Reading::Unread("its changes are not in the WAL".to_owned())
-            }
-            None => Reading::Unread(format!(
-                "the publication {} lacks it",
-                self.options.publication
-            )),
+            None if !class.is_logged => self.unread(survey, NOT_IN_WAL.to_owned()),
+            None => self.unread(
+                survey,
+                format!("the publication {} lacks it", self.options.publication),
+            ),
         };
         Listed {
             name: Name {
