@@ -30,9 +30,12 @@ impl Configured for Flatten {
 }
 
 impl Edit for Flatten {
-    fn edit(&mut self, data: Data, _: &mut Record) -> Result<Data> {
+    fn edit(&mut self, data: Data, record: &mut Record) -> Result<Data> {
         if data.value.is_null() {
             return Ok(data);
+        }
+        if data.value.field("op").is_some() && data.value.field("after").is_some() {
+            crate::exact_texts::flatten(record, &self.delimiter);
         }
         if data.schema.is_none() {
             let mut flat = FlatMap::default();

@@ -1,5 +1,7 @@
 //! Debezium's transforms on change events.
 
+use std::collections::BTreeMap;
+
 use ottla_connect_data::{Data, Record, Schema, Struct, Type, Value, exact_texts};
 
 use crate::{config, encode, plain_json, transform};
@@ -164,4 +166,22 @@ fn an_exact_text_follows_its_field() {
         exact_texts::of(&row),
         [("body".to_owned(), "3".to_owned())].into()
     );
+}
+
+#[test]
+fn a_mask_also_hides_the_exact_texts_of_a_flat_envelope() {
+    let mut flat = event("c", "");
+    for header in ["__ottla.texts", "__ottla.old.texts"] {
+        flat = flat.with_header(header, Data::schemaless(r#"{"type":"1","payload":"2"}"#));
+    }
+    let flat = apply("Flatten$Value", &[], flat).unwrap();
+    let masked = apply(
+        "MaskField$Value",
+        &[("fields", "after.type,before.payload")],
+        flat,
+    )
+    .unwrap();
+    let only = |name: &str, text: &str| BTreeMap::from([(name.to_owned(), text.to_owned())]);
+    assert_eq!(exact_texts::of(&masked), only("after.payload", "2"));
+    assert_eq!(exact_texts::of_old_row(&masked), only("before.type", "1"));
 }

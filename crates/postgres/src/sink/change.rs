@@ -13,8 +13,6 @@ use super::settings::{InsertMode, KEY_FIELDS, KEY_MODE, KeyMode, Options};
 
 /// The field with which `ExtractNewRecordState` marks a deleted row that stays in the copy.
 pub(super) const DELETED: &str = "__deleted";
-/// Like [`exact_texts`], for the old row of a change without a key.
-const OLD_TEXTS_HEADER: &str = "__ottla.old.texts";
 /// The event of an empty table has the names of the key's fields in this header.
 const KEY_HEADER: &str = "__ottla.key";
 
@@ -224,7 +222,7 @@ impl Change {
         };
         let exact = exact_texts::of(&record.record);
         let old_exact: BTreeMap<String, String> = match intent.old {
-            Some(_) => json_header(record, OLD_TEXTS_HEADER),
+            Some(_) => exact_texts::of_old_row(&record.record),
             None => BTreeMap::new(),
         };
         let (mut cells, mut key_bytes, mut text) = (Vec::with_capacity(256), 0, String::new());
