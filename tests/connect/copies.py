@@ -313,6 +313,15 @@ def a_sink_does_not_write_to_the_table_of_its_source(server: Postgres, broker: B
         assert rows(server, pair.name, "t") == ["(1)"]
 
 
+def a_text_can_look_like_a_placeholder(server: Postgres, broker: Broker, worker: Worker) -> None:
+    with Pair(server, broker, worker, "alike", "CREATE TABLE t (id int PRIMARY KEY, body text); INSERT INTO t VALUES (1, 'old')") as pair:
+        pair.start_source("t")
+        pair.start_sink("t")
+        pair.is_equal("t")
+        pair.change("UPDATE t SET body = '__debezium_unavailable_value'")
+        pair.is_equal("t")
+
+
 def a_role_with_few_privileges_is_told_what_it_lacks(server: Postgres, broker: Broker, worker: Worker) -> None:
     tables = """CREATE USER modest PASSWORD 'made-up'; CREATE TABLE t (id serial PRIMARY KEY, n int);
         CREATE TABLE ottla_connect_offsets (connector text, topic text, partition integer, next_offset bigint NOT NULL, topic_id text, PRIMARY KEY (connector, topic, partition));
@@ -370,6 +379,7 @@ SLOW_STORIES = [
     a_copy_with_older_rows_is_replaced_or_named,
     the_table_of_a_changed_router_gets_all_rows,
     a_sink_does_not_write_to_the_table_of_its_source,
+    a_text_can_look_like_a_placeholder,
     a_role_with_few_privileges_is_told_what_it_lacks,
     files_show_that_a_source_has_started_anew,
 ]

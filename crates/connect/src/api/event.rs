@@ -6,6 +6,8 @@ use crate::{ConsumerRecord, Record, Value};
 const BEGIN_HEADER: &str = "__ottla.begin";
 /// It marks the insert that stands for an update of a key.
 const OLD_KEY_HEADER: &str = "__debezium.oldkey";
+/// The source puts it on an update in which a text only looks like a placeholder.
+const WHOLE_HEADER: &str = "__ottla.whole";
 
 /// The change event that a record was in its topic. The default is that of any other record.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -67,6 +69,7 @@ impl Event {
         });
         let (kind, source) = envelope(&record.value.value).unwrap_or_default();
         let is_whole = kind == EventKind::Read
+            || header(WHOLE_HEADER).is_some()
             || kind == EventKind::Insert && header(OLD_KEY_HEADER).is_none();
         Event {
             kind,

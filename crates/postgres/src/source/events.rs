@@ -3,6 +3,7 @@
 use connect::{Batch, Bytes, Data, Json, Record, Schema, Str, Struct, Type, Value};
 
 use super::format::Loss;
+use super::keys;
 use super::ledger::Ledger;
 use super::markers::{self, Tally};
 use super::options::Options;
@@ -13,6 +14,8 @@ use crate::pgoutput::{Cell, Lsn, Old, Tuple};
 const TEXTS_HEADER: &str = "__ottla.texts";
 /// The same for the old row of a table without a key, which a sink must find by all its values.
 const OLD_TEXTS_HEADER: &str = "__ottla.old.texts";
+/// The header of an update in which a text only looks like the placeholder for a large value.
+const WHOLE_HEADER: &str = "__ottla.whole";
 /// The header of a truncation with the names of the key's fields, as a JSON array.
 const KEY_HEADER: &str = "__ottla.key";
 /// The header of the event from which on a topic gets all rows of its table. See [`Beginning`].
@@ -71,6 +74,15 @@ impl Events<'_> {
         let Some(after) = self.read("u", new, old) else {
             return;
         };
+        let lookalike = Cell::Text(self.options.placeholder.as_bytes());
+        let needs_mark = keys::merge(old, new).any(|it| it == lookalike)
+            && keys::merge(old, new)
+                .enumerate()
+                .all(|(at, it)| it != Cell::Unchanged || !self.table.needs(at));
+        let mark = |event: Record| match needs_mark {
+            true => event.with_header(WHOLE_HEADER, text("true")),
+            false => event,
+        };
         let before = before.zip(old).map(|(row, old)| {
             match row.value.schema().is_same(after.value.schema()) {
                 true => (row, old),
@@ -93,7 +105,7 @@ impl Events<'_> {
                     }
                     false => event(self),
                 };
-                self.push(event, &after.losses);
+                self.push(mark(event), &after.losses);
             }
             Some((_, old))
                 if self.options.skips_unchanged
@@ -104,7 +116,7 @@ impl Events<'_> {
                 let (before, losses) = whole.map(|(it, _)| (it.value, it.losses)).unzip();
                 let event = self.event("u", after.key, before, Some(after.value));
                 self.push(
-                    self.with_old_texts(event, &losses.unwrap_or_default()),
+                    self.with_old_texts(mark(event), &losses.unwrap_or_default()),
                     &after.losses,
                 );
             }
