@@ -254,7 +254,7 @@ def outdated_rows_make_room_in_each_kind_of_index(server: Postgres, broker: Brok
     tables = "".join(f"CREATE TABLE {name} (id int PRIMARY KEY, n int, body text, {index}); ALTER TABLE {name} ALTER body SET STORAGE EXTERNAL;" for name, index in indexes.items())
     with Pair(server, broker, worker, "room", tables, tables) as pair:
         pair.start_source(*indexes)
-        pair.start_sink(*indexes)
+        pair.start_sink(*indexes, **{"consumer.override.max.poll.records": "1"})
         pair.change("".join(f"INSERT INTO {it} VALUES (1, 1, repeat('x', 9000));" for it in indexes))
         for table in indexes:
             pair.is_equal(table, "id, n")
