@@ -142,8 +142,11 @@ def two_tasks_follow_a_truncation_and_a_gap_in_several_partitions(server: Postgr
         pair.is_equal("t")
         assert len(broker.lines(pair.topic("t"))) == 20, "the first snapshot is enough"
         until("the lag of both tasks", lambda: [it["lag"] for it in worker.tasks(pair.copy)] == [0, 0])
+        worker.put("files", {"connector.class": "ObjectSink", "topics": pair.topic("t"), "store.location": str(broker.folder / "split")})
         pair.change("TRUNCATE t; INSERT INTO t SELECT generate_series(15, 30)")
         pair.is_equal("t")
+        until("the warning of the files", lambda: "several partitions" in str(worker.tasks("files")))
+        worker.call("DELETE", "/connectors/files")
         pair.aim("stop")
         pair.change_and_trim("t", "DELETE FROM t WHERE id % 2 = 0")
         pair.aim("resume")

@@ -111,6 +111,14 @@ pub(crate) fn truncation(record: &SinkRecord) -> Option<Data> {
     })
 }
 
+/// Whether the record says that earlier rows of its table are gone. The first record of a topic has none before it.
+pub(crate) fn removes_earlier_rows(record: &SinkRecord) -> bool {
+    match record.event.begin {
+        Some(Begin::First) => record.original.offset.0 > 0,
+        _ => record.event.is_truncation(),
+    }
+}
+
 fn marked(fields: impl IntoIterator<Item = (Str, Schema)>) -> Schema {
     let mark = (DELETED.into(), Schema::optional(Type::String));
     Schema::structure(fields.into_iter().chain([mark])).build()

@@ -1,6 +1,6 @@
 //! The task: it fills a [`Range`] for each partition, and finishes those that are old or large.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connect::{
     Assignment, Commits, Connector, Context, Data, Delivery, Description, Env, Error, Flush, Gap,
@@ -33,6 +33,8 @@ pub struct ObjectSink<E: Env> {
     sides: Sides,
     salts: Box<dyn Rng + Send>,
     partitions: BTreeMap<TopicPartition, Partition>,
+    /// The topics that have several partitions.
+    divided: BTreeSet<Str>,
     /// The sum over all ranges.
     bytes: usize,
 }
@@ -100,7 +102,10 @@ impl<E: Env> Sink<E> for ObjectSink<E> {
         if options.marks_truncations {
             assignment.take_truncations();
         }
+        let is_divided = |topic: &Str| assignment.topic(topic).is_some_and(|it| it.partitions > 1);
+        let topics = assignment.partitions().map(|at| at.topic.clone());
         Ok(ObjectSink {
+            divided: topics.filter(is_divided).collect(),
             changes: Changes::default(),
             sides: Sides::new(&options.sides),
             shapes: Shapes::new(options.format.clone(), &options.metadata),
@@ -185,6 +190,16 @@ impl<E: Env> ObjectSink<E> {
             changed.record.value = value;
             changed
         };
+        let topic = &record.original.at.topic;
+        if changes::removes_earlier_rows(record) && self.divided.contains(topic) {
+            let cause = "Its table was truncated or has started anew, and it has several partitions. So the files do not \
+                         say which rows of the other partitions are gone.";
+            let remedy = "To query current rows, let the source fill a topic with one partition, and use a new location.";
+            (self.context).raise(
+                format!("truncation of {topic}"),
+                Trouble::loss(topic, cause, remedy),
+            );
+        }
         if self.options.marks_truncations
             && let Some(value) = changes::truncation(record)
         {
