@@ -27,4 +27,5 @@ def query(text: str) -> list[dict[str, Any]]:
     done = subprocess.run([duckdb(), "-json", "-c", text], capture_output=True, text=True, timeout=LIMIT, check=False)
     if done.returncode and "No files found" not in done.stderr:
         raise RuntimeError(done.stderr)
-    return json.loads(done.stdout or "[]")
+    # DuckDB can write a result without rows as "[{]".
+    return [] if done.stdout.strip() in ("", "[{]") else json.loads(done.stdout)
