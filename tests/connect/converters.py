@@ -21,11 +21,21 @@ if not LIBRARIES.exists():
 sys.path.append(str(LIBRARIES))
 os.environ["no_proxy"] = "127.0.0.1"
 
-from confluent_kafka import Consumer, Producer  # noqa: E402
-from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, json_schema, protobuf  # noqa: E402
-from confluent_kafka.serialization import MessageField, SerializationContext  # noqa: E402
-from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory  # noqa: E402
-from google.type import date_pb2  # noqa: E402, F401
+from confluent_kafka import Consumer, Producer
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaRegistryClient,
+    json_schema,
+    protobuf,
+)
+from confluent_kafka.serialization import MessageField, SerializationContext
+from google.protobuf import (
+    descriptor_pb2,
+    descriptor_pool,
+    json_format,
+    message_factory,
+)
+from google.type import date_pb2  # noqa: F401
 
 CLASSES = {"protobuf": "io.confluent.connect.protobuf.ProtobufConverter", "json": "io.confluent.connect.json.JsonSchemaConverter"}
 PROTO = """
