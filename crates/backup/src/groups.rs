@@ -37,7 +37,9 @@ pub(super) async fn read(
             group.configs = match configs(admin, ResourceKind::Group, id).await {
                 // Groups have settings since Kafka 4.0.
                 Err(error) if error.code() == Some(ErrorCode::INVALID_REQUEST) => Configs::new(),
-                entries => values(&entries?, |it| it.config_source == OF_GROUP),
+                entries => values(&entries?, |it| {
+                    it.config_source == OF_GROUP && it.name != metadata::links::SEALED_BY
+                }),
             };
         }
         if !group.offsets.is_empty() || group.matters_without_offsets(has_all_topics) {

@@ -72,7 +72,7 @@ struct Link {
 pub struct Versions {
     ranges: BTreeMap<ApiKey, (i16, i16)>,
     features: BTreeMap<String, i16>,
-    supported_features: Vec<String>,
+    supported_features: BTreeMap<String, i16>,
 }
 
 impl Versions {
@@ -86,7 +86,7 @@ impl Versions {
                 .map(|f| (f.name.to_string(), f.max_version_level))
                 .collect(),
             supported_features: (response.supported_features.iter())
-                .map(|it| it.name.to_string())
+                .map(|it| (it.name.to_string(), it.max_version))
                 .collect(),
         }
     }
@@ -111,7 +111,13 @@ impl Versions {
     /// Whether the broker supports a feature, even if its cluster does not use that yet.
     #[must_use]
     pub fn supports_feature(&self, name: &str) -> bool {
-        self.supported_features.iter().any(|it| it == name)
+        self.supported_features.contains_key(name)
+    }
+
+    /// The highest level of a feature that the broker supports.
+    #[must_use]
+    pub fn supported_level(&self, name: &str) -> i16 {
+        self.supported_features.get(name).copied().unwrap_or(0)
     }
 
     /// The highest version up to `max` that client and broker support.

@@ -90,6 +90,10 @@ impl Image {
             MetadataRecord::OttlaLinkedTopicRecord(r) => self.set_linked_topic(r),
             MetadataRecord::OttlaLinkedPartitionRecord(r) => self.set_progress(r),
             MetadataRecord::OttlaLinkItemRecord(r) => self.set_link_item(r),
+            MetadataRecord::OttlaLinkPointRecord(r) => {
+                self.set_point(r);
+                Ok(())
+            }
             MetadataRecord::NoOpRecord(_) => Ok(()),
             other => match self.security.apply(other) {
                 Err(ImageError::Unsupported { .. }) if types::mutant!("CTL-12") => Ok(()),

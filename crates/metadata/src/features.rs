@@ -25,7 +25,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// the first tiered topic raises it.
 pub const OBJECTS_VERSION: &str = "ottla.objects.version";
 
-/// Level 1 lets the log have links, and topics that a link has sealed. The first of either raises it.
+/// Level 1 lets the log have links, and topics that a link has sealed. Level 2 adds recovery points, discarded
+/// records, users and sealed groups. The first use raises it.
 pub const LINKS_VERSION: &str = "ottla.links.version";
 
 /// A broker that runs the schema registry lists this among the features of its registration. It has no levels, and
@@ -77,12 +78,12 @@ const ALL: &[SupportedFeature] = &{
     let links = SupportedFeature {
         name: LINKS_VERSION,
         level_min: 0,
-        level_max: 1,
+        level_max: crate::links::LEVEL,
     };
     let mut all = [links; SUPPORTED.len() + 2];
     let (middle, last) = all.split_at_mut(1).1.split_at_mut(SUPPORTED.len());
     middle.copy_from_slice(SUPPORTED);
-    last[0].name = OBJECTS_VERSION;
+    (last[0].name, last[0].level_max) = (OBJECTS_VERSION, 1);
     all
 };
 

@@ -143,6 +143,7 @@ impl<'a> Draft<'a> {
             },
             committed: txn.state == State::PrepareCommit,
             is_bumped: txn.is_bumped,
+            decided_at: txn.updated,
             partitions: self.with.soft.ending[&self.id].missing.clone(),
         };
         self.with.out.orders.push(Response::Markers(markers));

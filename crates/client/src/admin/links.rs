@@ -3,7 +3,7 @@
 use env::Env;
 use protocol::{
     OttlaAlterLinkRequest, OttlaAlterLinkResponse, OttlaDescribeLinksRequest,
-    OttlaDescribeLinksResponse, Request,
+    OttlaDescribeLinksResponse, OttlaInspectLinkRequest, OttlaInspectLinkResponse, Request,
 };
 use types::Mono;
 
@@ -29,6 +29,27 @@ impl<E: Env> Admin<E> {
     ) -> Result<OttlaAlterLinkResponse> {
         let deadline = self.cluster().deadline();
         let connection = self.cluster().any(deadline).await?;
+        let response = send(&connection, request)?.answer(deadline).await?;
+        Error::check(response.error_code, response.error_message.as_deref()).map(|()| response)
+    }
+
+    /// Asks this broker, or any.
+    pub async fn inspect_link(
+        &mut self,
+        broker: Option<i32>,
+        request: &OttlaInspectLinkRequest,
+        deadline: Mono,
+    ) -> Result<OttlaInspectLinkResponse> {
+        let connection = match broker {
+            Some(id) => self.cluster().node(Lane::Main, id, deadline).await?,
+            None => self.cluster().any(deadline).await?,
+        };
+        if connection.versions().supported_level(FEATURE) < 2 {
+            let peer = connection.peer();
+            return Err(Error::Invalid(format!(
+                "{peer} cannot check links; upgrade it"
+            )));
+        }
         let response = send(&connection, request)?.answer(deadline).await?;
         Error::check(response.error_code, response.error_message.as_deref()).map(|()| response)
     }

@@ -7,6 +7,7 @@ use types::{ErrorCode, Uuid, mutant};
 
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
+use crate::record::offset_tombstone;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CopyOffsets {
@@ -34,8 +35,12 @@ impl CopyOffsets {
         } = self;
         let (core, group_id) = (with.core, request.group_id.clone());
         let has_members = core.usage(with.soft, &group_id).map(|it| it.has_members());
-        if step == GroupStep::CheckUnused {
-            return has_members.map_or(Ok(()), |_| Err(ErrorCode::NON_EMPTY_GROUP));
+        match (step, has_members) {
+            (GroupStep::CheckUnused, Some(_)) | (GroupStep::CheckEmpty, Some(true)) => {
+                return Err(ErrorCode::NON_EMPTY_GROUP);
+            }
+            (GroupStep::CheckUnused | GroupStep::CheckEmpty, _) => return Ok(()),
+            _ => {}
         }
         let item = core.image.links().item(ItemKind::Group, &group_id);
         if !item.is_some_and(|(owner, state)| owner == link && step.is_allowed_in(state)) {
@@ -54,6 +59,16 @@ impl CopyOffsets {
         for topic in &mut request.topics {
             topic.partitions.retain(|new| {
                 let old = stored.and_then(|it| it.offsets.get(&topic.name, new.partition_index));
+                if new.committed_offset < 0 {
+                    if old.is_some() && matches!(step, GroupStep::Follow | GroupStep::Finish) {
+                        (with.out).record(offset_tombstone(
+                            &group_id,
+                            &topic.name,
+                            new.partition_index,
+                        ));
+                    }
+                    return false;
+                }
                 old.filter(|it| it.is_for(topic.topic_id))
                     .is_none_or(|old| match step {
                         GroupStep::Follow => {

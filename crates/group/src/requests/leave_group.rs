@@ -66,6 +66,8 @@ impl Ask<GroupCoordinator> for LeaveGroup {
 }
 
 impl GroupRequest for LeaveGroup {
+    const PASSES_SEAL: bool = true;
+
     fn group_id(&self) -> Option<&Str> {
         Some(&self.request.group_id)
     }

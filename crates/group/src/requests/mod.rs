@@ -109,6 +109,9 @@ pub trait GroupRequest: Kind<Response> + Into<Request> {
     /// Whether a consumer joins its group with this request.
     const JOINS: bool = false;
 
+    /// Whether a group takes this request although a link has sealed it. Members can leave, and offsets can come back.
+    const PASSES_SEAL: bool = false;
+
     /// `None` for requests to all partitions.
     fn group_id(&self) -> Option<&Str> {
         None

@@ -68,6 +68,7 @@ impl Ask<GroupCoordinator> for OffsetCommit {
 }
 
 impl GroupRequest for OffsetCommit {
+    const PASSES_SEAL: bool = true;
     const UNANSWERED: ErrorCode = ErrorCode::REQUEST_TIMED_OUT;
 
     fn group_id(&self) -> Option<&Str> {

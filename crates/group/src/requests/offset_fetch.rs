@@ -9,7 +9,7 @@ use protocol::offset_fetch_response::{
 };
 use protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Uuid, sometimes};
+use types::{ErrorCode, Offset, Uuid, sometimes};
 
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
@@ -131,7 +131,14 @@ impl GroupCoordinator {
                     ..fetched(partition, None)
                 }
             } else {
-                fetched(partition, offset)
+                let mut found = fetched(partition, offset);
+                if let Some(end) =
+                    self.image
+                        .end_of_gap(topic, partition, Offset(found.committed_offset))
+                {
+                    (found.committed_offset, found.committed_leader_epoch) = (end.0, -1);
+                }
+                found
             }
         };
         let topics = match &request.topics {

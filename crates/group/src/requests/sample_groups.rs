@@ -62,7 +62,10 @@ impl Ask<GroupCoordinator> for SampleGroups {
                 let offsets = stored
                     .current_offsets(&core.image)
                     .map(|(topic, partitions)| {
-                        let offsets = partitions.iter().map(|(index, it)| (*index, it.offset));
+                        let offsets = partitions.iter().map(|(index, it)| {
+                            let end = core.image.end_of_gap(topic, *index, it.offset);
+                            (*index, end.unwrap_or(it.offset))
+                        });
                         // Clients commit -1 for "no offset".
                         (topic.clone(), offsets.filter(|(_, it)| it.0 >= 0).collect())
                     });

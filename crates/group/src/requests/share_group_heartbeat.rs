@@ -50,6 +50,8 @@ impl Ask<GroupCoordinator> for ShareGroupHeartbeat {
 }
 
 impl GroupRequest for ShareGroupHeartbeat {
+    const JOINS: bool = true;
+
     fn group_id(&self) -> Option<&Str> {
         Some(&self.request.group_id)
     }

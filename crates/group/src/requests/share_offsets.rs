@@ -73,6 +73,8 @@ macro_rules! change {
         }
 
         impl GroupRequest for $name {
+            const PASSES_SEAL: bool = true;
+
             fn group_id(&self) -> Option<&Str> {
                 Some(&self.0.group_id)
             }

@@ -3,9 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Str;
+use security::acl::{self, Acl, Resource};
 use text::pattern::Pattern;
+use types::TimestampMs;
 
 use crate::names;
+
+/// Among the kept settings, this says that the copies keep the records before the start of their sources.
+pub const LOG_START: &str = "log.start";
 
 /// The settings that a copy takes from its source. The others concern a cluster's disks and replicas.
 pub const FOLLOWED_SETTINGS: [&str; 20] = [
@@ -40,10 +45,11 @@ pub enum Part {
     Groups,
     Acls,
     Quotas,
+    Users,
 }
 
 impl Part {
-    pub const ALL: [Part; 3] = [Part::Groups, Part::Acls, Part::Quotas];
+    pub const ALL: [Part; 4] = [Part::Groups, Part::Acls, Part::Quotas, Part::Users];
 
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -51,6 +57,7 @@ impl Part {
             Part::Groups => "groups",
             Part::Acls => "acls",
             Part::Quotas => "quotas",
+            Part::Users => "users",
         }
     }
 }
@@ -69,6 +76,12 @@ pub struct Definition {
     pub replication_factor: Option<i16>,
     /// Whether producers can write to its copies.
     pub forwards: bool,
+    /// Whether groups move without a fence at the source.
+    pub leaves_groups_unfenced: bool,
+    /// A new copy leaves out the records before this time, unless it is compacted.
+    pub start: Option<TimestampMs>,
+    /// The settings that a topic keeps when it becomes a copy, and [`LOG_START`].
+    pub kept_settings: BTreeSet<Str>,
     /// They take precedence over the settings at the source.
     pub topic_settings: BTreeMap<Str, Str>,
 }
@@ -124,7 +137,9 @@ impl Definition {
             "skip" => {
                 let part = |name: &str| {
                     let found = Part::ALL.into_iter().find(|it| it.name() == name);
-                    found.ok_or_else(|| format!("`{name}` is none of groups, acls and quotas"))
+                    found.ok_or_else(|| {
+                        format!("`{name}` is none of groups, acls, quotas and users")
+                    })
                 };
                 let names = value.into_iter().flat_map(|it| it.split(','));
                 self.skipped = names.map(part).collect::<Result<_, _>>()?;
@@ -132,6 +147,14 @@ impl Definition {
             "throttle" => self.throttle = at_least(value, THROTTLE_MIN)?,
             "replication.factor" => self.replication_factor = at_least(value, 1)?,
             "forward" if value.is_none_or(|it| it == "true") => self.forwards = value.is_some(),
+            "unfenced.groups" if value.is_none_or(|it| it == "true") => {
+                self.leaves_groups_unfenced = value.is_some()
+            }
+            "start" => self.start = at_least(value, 0)?.map(TimestampMs),
+            "keep" => {
+                let keys = value.into_iter().flat_map(|it| it.split(','));
+                self.kept_settings = keys.map(Str::from).collect();
+            }
             _ => match (key.strip_prefix("topic."), value) {
                 (Some(key), Some(value)) => {
                     drop(self.topic_settings.insert(key.into(), value.into()))
@@ -146,6 +169,7 @@ impl Definition {
     #[must_use]
     pub fn to_settings(&self) -> Vec<Str> {
         let skipped = Vec::from_iter(self.skipped.iter().map(|it| it.name())).join(",");
+        let kept = Vec::from_iter(self.kept_settings.iter().map(Str::as_str)).join(",");
         let own = [
             ("source", self.source.clone()),
             ("topics", self.topics.clone()),
@@ -158,6 +182,12 @@ impl Definition {
                 self.replication_factor.map(|it| it.to_string()),
             ),
             ("forward", self.forwards.then(|| "true".to_owned())),
+            (
+                "unfenced.groups",
+                self.leaves_groups_unfenced.then(|| "true".to_owned()),
+            ),
+            ("start", self.start.map(|it| it.0.to_string())),
+            ("keep", Some(kept).filter(|it| !it.is_empty())),
         ];
         let own = own
             .into_iter()
@@ -190,11 +220,33 @@ impl Definition {
         !self.skipped.contains(&part)
     }
 
+    /// Whether the link follows this ACL, even if no topic has its name yet. `topics` is [`Definition::topics`].
+    ///
+    /// ACLs on the cluster, on users and on tokens stay behind. They could lock the nodes of this cluster out.
+    #[must_use]
+    pub fn copies_acl(&self, acl: &Acl, topics: &Selection) -> bool {
+        self.copies(Part::Acls)
+            && match acl.resource {
+                Resource::Topic if acl.pattern == acl::Pattern::Prefixed => ["", "a", "0"]
+                    .iter()
+                    .any(|it| topics.has(&format!("{}{it}", acl.name))),
+                Resource::Topic => acl.name == acl::WILDCARD || topics.has(&acl.name),
+                Resource::Group | Resource::TransactionalId => true,
+                Resource::Cluster | Resource::DelegationToken | Resource::User => false,
+            }
+    }
+
     /// Whether the copies keep records that their sources have deleted.
     #[must_use]
     pub fn has_own_retention(&self) -> bool {
-        let keys = ["retention.ms", "retention.bytes"];
-        keys.iter().any(|it| self.topic_settings.contains_key(*it))
+        let keys = ["retention.ms", "retention.bytes", LOG_START];
+        keys.iter().any(|it| self.overrides(it))
+    }
+
+    /// Whether the copies can have another value for this setting than their sources.
+    #[must_use]
+    pub fn overrides(&self, key: &str) -> bool {
+        self.topic_settings.contains_key(key) || self.kept_settings.contains(key)
     }
 
     /// Whether the link decides this setting of its copies.
@@ -235,6 +287,8 @@ mod tests {
             "skip=acls,quotas",
             "throttle=1000000",
             "forward=true",
+            "start=1700000000000",
+            "keep=segment.ms",
             "topic.retention.ms=-1",
         ];
         let definition = defined(&settings).unwrap();
@@ -249,7 +303,7 @@ mod tests {
     fn mistakes_name_their_key() {
         for wrong in [
             "topics=*",
-            "skip=users",
+            "skip=keys",
             "throttle=5",
             "source=me:secret@a:1",
             "colour=red",

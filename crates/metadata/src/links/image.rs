@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use protocol::{
-    MetadataRecord, OttlaLinkItemRecord, OttlaLinkRecord, OttlaLinkedPartitionRecord,
-    OttlaLinkedTopicRecord, Str,
+    MetadataRecord, OttlaLinkItemRecord, OttlaLinkPointRecord, OttlaLinkRecord,
+    OttlaLinkedPartitionRecord, OttlaLinkedTopicRecord, Str,
 };
-use types::{TopicPartition, Uuid};
+use types::{NextOffset, Offset, TopicPartition, Uuid};
 
 use super::{
     ItemKind, ItemState, Link, Linked, LinkedTopic, Links, Progress, SEALED_BY, item_record,
@@ -15,7 +15,10 @@ use crate::{ConfigResource, Image, ImageError, PartitionRegistration, ResourceTy
 
 impl Links {
     pub(crate) fn forget_topic(&mut self, id: Uuid) {
-        self.topics.remove(&id);
+        let link = self.topics.remove(&id).map(|it| it.link);
+        if let Some(point) = link.and_then(|it| self.points.get_mut(&it)) {
+            point.forget_topic(id);
+        }
     }
 
     pub(crate) fn for_new_partition(&self, topic_id: Uuid) -> Option<Arc<Linked>> {
@@ -61,6 +64,52 @@ impl Image {
         self.topic_by_id(id.topic_id)?.partition(id.partition.0)
     }
 
+    /// Whether every node knows all records of links.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_link_level(&self) -> bool {
+        self.feature_level(crate::features::LINKS_VERSION) >= super::LEVEL
+    }
+
+    /// A failover would discard the first commit from this offset on, and all after it. `None` if the partition is
+    /// no copy, or has no commits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn settled_end(&self, id: TopicPartition) -> Option<NextOffset> {
+        let linked = self.registration(id)?.copy()?;
+        let first = linked.progress.commits_from?.end_before();
+        let end = (self.links.point(linked.topic.link)).and_then(|it| it.ends.get(&id));
+        Some(end.map_or(first, |it| first.max(*it)))
+    }
+
+    /// Whether the replicas can cut the log there. They cannot take records out of the bucket.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_discard(&self, id: TopicPartition, from: NextOffset) -> bool {
+        let head = self.registration(id).and_then(|it| it.head.as_ref());
+        self.has_link_level() && head.is_none_or(|it| it.end <= from)
+    }
+
+    /// The end of a failover's gap, if a group with this offset has read all records before that gap.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn end_of_gap(&self, topic: &str, partition: i32, offset: Offset) -> Option<Offset> {
+        if self.links.topics.is_empty() {
+            return None;
+        }
+        let linked = self.topic(topic)?.partition(partition)?.linked.as_ref()?;
+        Some(linked.gap().filter(|it| it.contains(&offset))?.end)
+    }
+
+    /// Whether a link of another cluster has taken this group over.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_group_sealed(&self, group: &Str) -> bool {
+        let resource = || ConfigResource::new(ResourceType::Group, group.clone());
+        self.has_link_level()
+            && (self.configs(&resource()).get(SEALED_BY)).is_some_and(|it| !it.trim().is_empty())
+    }
+
     /// The entries of [`SEALED_BY`] for a topic.
     #[doc(hidden)]
     pub fn seals(&self, topic: &Str) -> impl Iterator<Item = &str> {
@@ -86,13 +135,22 @@ impl Image {
         let items = self.links.items.iter();
         let items =
             items.map(|((kind, key), (link, state))| item_record(*link, *kind, key, Some(*state)));
-        links.chain(topics).chain(items)
+        let points = self.links.points.iter();
+        let points = points.flat_map(|(link, point)| point.to_records(*link));
+        (links.chain(topics).chain(items)).chain(points.map(MetadataRecord::from))
+    }
+
+    pub(crate) fn set_point(&mut self, record: &OttlaLinkPointRecord) {
+        let known = self.links.point(record.link_id);
+        let point = known.cloned().unwrap_or_default().with(record);
+        self.links.points.insert(record.link_id, point);
     }
 
     pub(crate) fn set_link(&mut self, record: &OttlaLinkRecord) -> Result<(), ImageError> {
         let id = record.link_id;
         if record.is_deleted {
             self.links.links.remove(&id);
+            self.links.points.remove(&id);
             self.links.items.retain(|(owner, _)| *owner != id);
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! The links of a cluster, as a client reads them from the records of OttlaDescribeLinks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ottla_describe_links_response::MetadataEntry;
 use protocol::{MetadataRecord, Str};
@@ -13,6 +13,17 @@ pub struct ListedLink {
     pub link: Link,
     pub topics: BTreeMap<Str, ListedTopic>,
     pub groups: BTreeMap<Str, ItemState>,
+    /// The other items.
+    pub items: BTreeSet<(ItemKind, Str)>,
+    /// Why a failover to its recovery point may not be exact, or nothing.
+    pub doubt: Str,
+}
+
+impl ListedLink {
+    pub fn items_of(&self, kind: ItemKind) -> impl Iterator<Item = &Str> {
+        let own = self.items.iter().filter(move |(it, _)| *it == kind);
+        own.map(|(_, key)| key)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -36,6 +47,8 @@ pub fn listing(entries: &[MetadataEntry]) -> Result<Vec<ListedLink>, String> {
                     link: Link::from_record(&it)?,
                     topics: BTreeMap::new(),
                     groups: BTreeMap::new(),
+                    items: BTreeSet::new(),
+                    doubt: Str::new(),
                 };
                 links.insert(it.link_id, listed);
             }
@@ -54,9 +67,21 @@ pub fn listing(entries: &[MetadataEntry]) -> Result<Vec<ListedLink>, String> {
                         .insert(it.partition_id, Progress::from_record(&it));
                 }
             }
-            MetadataRecord::OttlaLinkItemRecord(it) if it.kind == ItemKind::Group as i8 => {
+            MetadataRecord::OttlaLinkItemRecord(it) => {
+                match (links.get_mut(&it.link_id), it.kind.try_into()?) {
+                    (Some(link), ItemKind::Group) => {
+                        link.groups.insert(it.key, it.state.try_into()?);
+                    }
+
+                    (Some(link), kind) => {
+                        link.items.insert((kind, it.key));
+                    }
+                    (None, _) => {}
+                }
+            }
+            MetadataRecord::OttlaLinkPointRecord(it) => {
                 if let Some(link) = links.get_mut(&it.link_id) {
-                    link.groups.insert(it.key, it.state.try_into()?);
+                    link.doubt = it.doubt;
                 }
             }
             _ => {}

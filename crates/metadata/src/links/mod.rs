@@ -5,6 +5,8 @@
 //! | `definition` | what an operator has asked of a link |
 //! | `topic` | the phases of a copied topic |
 //! | `progress` | what the leader of a copied partition must not forget |
+//! | `point` | the recovery point: how far the copied transactions are whole |
+//! | `fences` | the ACLs with which a link fences a source, and how to tell them from an operator's |
 //! | `image` | how the records of links change an image |
 //! | `listing` | the links of a cluster, as a client reads them |
 //!
@@ -32,8 +34,10 @@ macro_rules! coded {
 }
 
 mod definition;
+pub mod fences;
 mod image;
 mod listing;
+mod point;
 mod progress;
 mod topic;
 
@@ -44,12 +48,16 @@ use protocol::{MetadataRecord, OttlaLinkItemRecord, OttlaLinkRecord, Str};
 use security::quota::{Entity, Kind};
 use types::{SharedMap, Uuid};
 
-pub use self::definition::{Definition, FOLLOWED_SETTINGS, Part, Selection};
+pub use self::definition::{Definition, FOLLOWED_SETTINGS, LOG_START, Part, Selection};
 pub use self::listing::{ListedLink, ListedTopic, listing};
-pub use self::progress::{Linked, Progress, SourceEpoch};
+pub use self::point::Point;
+pub use self::progress::{Discard, Linked, Progress, SourceEpoch};
 pub use self::topic::{Fence, LinkedTopic, Phase, Terms};
 
-/// The topic setting with which a link fences a source that is Ottla.
+/// The level of [`crate::features::LINKS_VERSION`] that has all of this module.
+pub const LEVEL: i16 = 2;
+
+/// The setting of a topic or a group with which a link fences a source that is Ottla.
 pub const SEALED_BY: &str = "ottla.sealed.by";
 
 /// A failover skips so many offsets. A consumer that has read further at the source than the copy
@@ -69,11 +77,33 @@ coded! {
         Resume = 5,
         /// With `is_forced`, it does not ask the source.
         MoveGroups = 6,
+        /// Returns the moved groups to the source. With `is_unfenced`, it lifts the fences of all that has moved.
+        Abandon = 7,
+        /// Creates a link that makes copies of topics which this cluster has had before their switch.
+        Reverse = 8,
     }
 }
 
 coded! {
-    /// What a link has brought, other than the topics that it copies.
+    /// What OttlaInspectLink asks for.
+    Subject {
+        /// The markers in some copies.
+        Commits = 0,
+        /// The offsets that some groups have in this cluster.
+        Groups = 1,
+        /// Compares this cluster's own schemas with the source's.
+        Schemas = 2,
+        /// Compares the records of some copies with the source's.
+        Records = 3,
+        /// Compares everything else.
+        Rest = 4,
+        /// The link of another cluster asks for the users of this one.
+        Users = 5,
+    }
+}
+
+coded! {
+    /// What a link has brought or changed, other than the topics that it copies.
     ItemKind {
         Group = 0,
         /// The key is the id of the ACL.
@@ -82,6 +112,11 @@ coded! {
         Quota = 2,
         /// The name of a topic that was switched. The link never copies it again.
         Topic = 3,
+        User = 4,
+        /// A group that has an entry in [`SEALED_BY`] at the source, or is about to get one.
+        GroupSeal = 5,
+        /// The same for a group that is fenced with an ACL.
+        GroupAcl = 6,
     }
 }
 
@@ -96,6 +131,8 @@ coded! {
         Sealed = 3,
         /// It belongs to this cluster.
         Moved = 4,
+        /// The group had moved. It takes no members, and its offsets go back to the source. Then it is held.
+        Returning = 5,
     }
 }
 
@@ -113,6 +150,8 @@ coded! {
         Forget = 4,
         /// Commits the offsets that a moved group lacks, because their topics were linked later.
         Complete = 5,
+        /// It fails if the group has members.
+        CheckEmpty = 6,
     }
 }
 
@@ -121,7 +160,7 @@ impl GroupStep {
     #[must_use]
     pub fn is_allowed_in(self, state: ItemState) -> bool {
         match self {
-            GroupStep::CheckUnused => true,
+            GroupStep::CheckUnused | GroupStep::CheckEmpty => true,
             GroupStep::Finish => state == ItemState::Sealed,
             GroupStep::Complete => state == ItemState::Moved,
             _ => state < ItemState::Sealed,
@@ -139,6 +178,8 @@ pub struct Link {
     pub attempts: i64,
     /// Such a link follows nothing any more. It only waits to fence its source.
     pub has_failed_over: bool,
+    /// Whether the operator has chosen its topics again since the last switch.
+    pub expects_topics: bool,
 }
 
 impl Link {
@@ -152,6 +193,7 @@ impl Link {
             attempts: self.attempts,
             has_failed_over: self.has_failed_over,
             is_deleted: false,
+            expects_topics: self.expects_topics,
         }
     }
 
@@ -165,7 +207,14 @@ impl Link {
             definition: Definition::default().with(&record.settings)?,
             attempts: record.attempts,
             has_failed_over: record.has_failed_over,
+            expects_topics: record.expects_topics,
         })
+    }
+
+    /// Its entry in [`SEALED_BY`] of a group.
+    #[must_use]
+    pub fn seal(&self) -> String {
+        self.id.to_string()
     }
 
     /// The record that sets the state of an item, or removes it.
@@ -192,6 +241,7 @@ pub struct Links {
     topics: SharedMap<Uuid, Arc<LinkedTopic>>,
     /// An item belongs to one link.
     items: SharedMap<(ItemKind, Str), (Uuid, ItemState)>,
+    points: SharedMap<Uuid, Point>,
 }
 
 impl Links {
@@ -233,10 +283,31 @@ impl Links {
             && (self.item(ItemKind::Group, group)).is_some_and(|(_, it)| it != ItemState::Moved)
     }
 
+    /// Whether this link has the item.
+    #[must_use]
+    pub fn has_item(&self, link: Uuid, kind: ItemKind, key: &Str) -> bool {
+        self.item(kind, key).is_some_and(|(owner, _)| owner == link)
+    }
+
+    #[must_use]
+    pub fn point(&self, link: Uuid) -> Option<&Point> {
+        self.points.get(&link)
+    }
+
+    /// Whether the link has handed all its topics over. It then takes no new topics, groups or permissions.
+    #[must_use]
+    pub fn is_finished(&self, link: &Link) -> bool {
+        let mut topics = self.topics.values().filter(|it| it.link == link.id);
+        link.has_failed_over
+            || !link.expects_topics
+                && topics.all(|it| it.phase.is_switched())
+                && self.items_of(link.id, ItemKind::Topic).next().is_some()
+    }
+
     /// The topics that links are going to create, if their sources have them.
     #[must_use]
     pub fn reserved_names(&self) -> Vec<Selection> {
-        let following = self.all().filter(|it| !it.has_failed_over);
+        let following = self.all().filter(|it| !self.is_finished(it));
         following.map(|it| it.definition.topics()).collect()
     }
 }

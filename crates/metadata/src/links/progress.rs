@@ -1,11 +1,12 @@
 //! What the leader of a copied partition must not forget. Its log has the rest.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use protocol::{OttlaLinkedPartitionRecord, Str};
 use types::{LeaderEpoch, NextOffset, Offset, ProducerId, TopicPartition, Wall, mutant};
 
-use super::{LinkedTopic, Phase};
+use super::{FAILOVER_GAP, LinkedTopic, Phase};
 
 /// A partition of a linked topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -24,6 +25,16 @@ pub struct SourceEpoch {
     pub start: Offset,
     /// The epoch of the batch before `start`.
     pub previous: LeaderEpoch,
+}
+
+/// An order to all replicas: a log whose last record is older than `epoch` ends at `from`.
+///
+/// The partition enters that leader epoch with the order. So a replica that hears of it late still knows whether it has
+/// carried it out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Discard {
+    pub from: NextOffset,
+    pub epoch: LeaderEpoch,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,6 +59,15 @@ pub struct Progress {
     pub aborted: Vec<ProducerId>,
     /// Whether the partition is ready for the switch.
     pub is_closed: bool,
+    /// The first marker that commits a transaction. The leader stores it before it appends that marker.
+    pub commits_from: Option<Offset>,
+    pub discard: Option<Discard>,
+    /// Where the first of the `aborted` transactions begins.
+    pub stable_end: Option<NextOffset>,
+    /// From here to `end`, a failover has left only markers and aborted records.
+    pub gap_from: Option<NextOffset>,
+    /// Whether a failover had to keep commits after the recovery point.
+    pub is_split: bool,
 }
 
 impl Default for Progress {
@@ -63,11 +83,23 @@ impl Default for Progress {
             source_end: None,
             aborted: Vec::new(),
             is_closed: false,
+            commits_from: None,
+            discard: None,
+            stable_end: None,
+            gap_from: None,
+            is_split: false,
         }
     }
 }
 
 impl Linked {
+    /// The offsets around a failover at which no consumer gets a record.
+    #[must_use]
+    pub fn gap(&self) -> Option<Range<Offset>> {
+        let end = (self.progress.end).filter(|_| self.topic.phase == Phase::FailedOver)?;
+        Some(self.progress.gap_from.unwrap_or(end).position()..Offset(end.0 + FAILOVER_GAP))
+    }
+
     /// Whether the leader may append batches of the source, or those with which a failover ends a copy.
     #[must_use]
     pub fn takes(&self, ends_failover: bool) -> bool {
@@ -140,6 +172,12 @@ impl Progress {
             source_end: self.source_end.map_or(-1, |it| it.0),
             aborted: self.aborted.iter().map(|it| it.0).collect(),
             is_closed: self.is_closed,
+            commits_from: self.commits_from.map_or(-1, |it| it.0),
+            discard_from: self.discard.map_or(-1, |it| it.from.0),
+            discard_epoch: self.discard.map_or(-1, |it| it.epoch.0),
+            stable_end: self.stable_end.map_or(-1, |it| it.0),
+            gap_from: self.gap_from.map_or(-1, |it| it.0),
+            is_split: self.is_split,
         }
     }
 
@@ -161,6 +199,14 @@ impl Progress {
             source_end: known(record.source_end).map(NextOffset),
             aborted: record.aborted.iter().copied().map(ProducerId).collect(),
             is_closed: record.is_closed,
+            commits_from: known(record.commits_from).map(Offset),
+            discard: known(record.discard_from).map(|from| Discard {
+                from: NextOffset(from),
+                epoch: LeaderEpoch(record.discard_epoch),
+            }),
+            stable_end: known(record.stable_end).map(NextOffset),
+            gap_from: known(record.gap_from).map(NextOffset),
+            is_split: record.is_split,
         }
     }
 }

@@ -78,6 +78,8 @@ pub struct Terms {
     /// The source has `allow.everyone.if.no.acl.found`, which the fence would end for its topic.
     pub allows_everyone: bool,
     pub is_forced: bool,
+    /// A failover keeps the commits after the recovery point.
+    pub keeps_all: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,6 +95,8 @@ pub struct LinkedTopic {
     pub fence: Fence,
     /// Why the last promotion has failed, or nothing.
     pub failure: Str,
+    /// Whether the source has deleted the topic. The copy keeps its records, and nothing waits for it.
+    pub is_gone: bool,
 }
 
 impl LinkedTopic {
@@ -107,6 +111,7 @@ impl LinkedTopic {
             terms: Terms::default(),
             fence: Fence::None,
             failure: Str::new(),
+            is_gone: false,
         }
     }
 
@@ -117,6 +122,13 @@ impl LinkedTopic {
             phase,
             attempt,
             terms,
+            // An interrupted promotion can have left a fence, which the steward must lift.
+            fence: if terms.is_unfenced {
+                self.fence
+            } else {
+                Fence::None
+            },
+            is_gone: self.is_gone,
             ..LinkedTopic::new(self.link, self.source_id, self.first_epoch)
         }
     }
@@ -137,13 +149,29 @@ impl LinkedTopic {
             | (Phase::Holding, Phase::Draining | Phase::Cancelling)
             | (Phase::Draining, Phase::Cancelling)
             | (Phase::Cancelling, Phase::Copying) => true,
+            // The source has deleted the topic, or shows it again.
+            (Phase::Copying, Phase::Copying) if proposed.is_gone != self.is_gone => {
+                let is_gone = proposed.is_gone;
+                return Some(LinkedTopic {
+                    is_gone,
+                    ..self.clone()
+                });
+            }
+            // The operator has had the fence lifted.
+            (old, new) if old == new && old.is_switched() && self.terms.is_unfenced => {
+                proposed.fence == Fence::None
+            }
             // The source has come back, and has got its fence.
             (Phase::FailedOver, Phase::FailedOver) => self.fence == Fence::None,
             (Phase::Promoted, Phase::Cancelling) => mutant!("link-cancels-after-the-switch"),
             _ => false,
         };
         (follows && proposed.attempt == self.attempt).then(|| LinkedTopic {
-            fence: proposed.fence,
+            fence: if proposed.phase == Phase::Copying {
+                Fence::None
+            } else {
+                proposed.fence
+            },
             failure: proposed.failure.clone(),
             ..self.in_phase(proposed.phase)
         })
@@ -170,6 +198,8 @@ impl LinkedTopic {
             is_forced: self.terms.is_forced,
             fence: self.fence as i8,
             failure: self.failure.clone(),
+            is_gone: self.is_gone,
+            keeps_all: self.terms.keeps_all,
         }
     }
 
@@ -187,9 +217,11 @@ impl LinkedTopic {
                 is_unfenced: record.is_unfenced,
                 allows_everyone: record.allows_everyone,
                 is_forced: record.is_forced,
+                keeps_all: record.keeps_all,
             },
             fence: record.fence.try_into()?,
             failure: record.failure.detached(),
+            is_gone: record.is_gone,
         })
     }
 }

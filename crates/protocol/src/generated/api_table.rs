@@ -195,6 +195,8 @@ impl ApiKey {
     pub const OTTLA_NOTE_LINK: ApiKey = ApiKey(1002);
     /// OttlaApplyLink, versions 0.
     pub const OTTLA_APPLY_LINK: ApiKey = ApiKey(1003);
+    /// OttlaInspectLink, versions 0.
+    pub const OTTLA_INSPECT_LINK: ApiKey = ApiKey(1004);
 }
 
 /// All APIs that are not retired, by key.
@@ -1048,6 +1050,15 @@ pub static API_TABLE: &[ApiInfo] = &[
     ApiInfo {
         key: ApiKey::OTTLA_APPLY_LINK,
         name: "OttlaApplyLink",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: true,
+        controller: false,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_INSPECT_LINK,
+        name: "OttlaInspectLink",
         versions: (0, 0),
         latest_version_unstable: false,
         flexible_from: 0,

@@ -77,6 +77,8 @@ pub enum MetadataRecord {
     OttlaLinkedPartitionRecord(OttlaLinkedPartitionRecord),
     /// Type 10005.
     OttlaLinkItemRecord(OttlaLinkItemRecord),
+    /// Type 10006.
+    OttlaLinkPointRecord(OttlaLinkPointRecord),
 }
 
 impl MetadataRecord {
@@ -117,6 +119,7 @@ impl MetadataRecord {
             MetadataRecord::OttlaLinkedTopicRecord(_) => 10003,
             MetadataRecord::OttlaLinkedPartitionRecord(_) => 10004,
             MetadataRecord::OttlaLinkItemRecord(_) => 10005,
+            MetadataRecord::OttlaLinkPointRecord(_) => 10006,
         }
     }
 
@@ -165,6 +168,7 @@ impl MetadataRecord {
             MetadataRecord::OttlaLinkedTopicRecord(_) => OttlaLinkedTopicRecord::VERSIONS.1,
             MetadataRecord::OttlaLinkedPartitionRecord(_) => OttlaLinkedPartitionRecord::VERSIONS.1,
             MetadataRecord::OttlaLinkItemRecord(_) => OttlaLinkItemRecord::VERSIONS.1,
+            MetadataRecord::OttlaLinkPointRecord(_) => OttlaLinkPointRecord::VERSIONS.1,
         }
     }
 
@@ -248,6 +252,9 @@ impl MetadataRecord {
             10005 => {
                 MetadataRecord::OttlaLinkItemRecord(OttlaLinkItemRecord::decode(&mut r, version)?)
             }
+            10006 => {
+                MetadataRecord::OttlaLinkPointRecord(OttlaLinkPointRecord::decode(&mut r, version)?)
+            }
             _ => return Err(DecodeError::UnknownRecordType(api_key)),
         };
         r.expect_end()?;
@@ -296,6 +303,7 @@ impl MetadataRecord {
             MetadataRecord::OttlaLinkedTopicRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::OttlaLinkedPartitionRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::OttlaLinkItemRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaLinkPointRecord(m) => m.encode(&mut w, version)?,
         }
         Ok(w.into_bytes())
     }
@@ -496,5 +504,11 @@ impl From<OttlaLinkedPartitionRecord> for MetadataRecord {
 impl From<OttlaLinkItemRecord> for MetadataRecord {
     fn from(record: OttlaLinkItemRecord) -> Self {
         MetadataRecord::OttlaLinkItemRecord(record)
+    }
+}
+
+impl From<OttlaLinkPointRecord> for MetadataRecord {
+    fn from(record: OttlaLinkPointRecord) -> Self {
+        MetadataRecord::OttlaLinkPointRecord(record)
     }
 }

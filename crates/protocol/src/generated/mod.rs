@@ -187,7 +187,10 @@ pub mod ottla_bucket_record;
 pub mod ottla_describe_links_request;
 pub mod ottla_describe_links_response;
 pub mod ottla_head_record;
+pub mod ottla_inspect_link_request;
+pub mod ottla_inspect_link_response;
 pub mod ottla_link_item_record;
+pub mod ottla_link_point_record;
 pub mod ottla_link_record;
 pub mod ottla_linked_partition_record;
 pub mod ottla_linked_topic_record;
@@ -485,7 +488,10 @@ pub use ottla_bucket_record::OttlaBucketRecord;
 pub use ottla_describe_links_request::OttlaDescribeLinksRequest;
 pub use ottla_describe_links_response::OttlaDescribeLinksResponse;
 pub use ottla_head_record::OttlaHeadRecord;
+pub use ottla_inspect_link_request::OttlaInspectLinkRequest;
+pub use ottla_inspect_link_response::OttlaInspectLinkResponse;
 pub use ottla_link_item_record::OttlaLinkItemRecord;
+pub use ottla_link_point_record::OttlaLinkPointRecord;
 pub use ottla_link_record::OttlaLinkRecord;
 pub use ottla_linked_partition_record::OttlaLinkedPartitionRecord;
 pub use ottla_linked_topic_record::OttlaLinkedTopicRecord;
@@ -751,6 +757,8 @@ macro_rules! with_all_messages {
         OttlaApplyLinkResponse
         OttlaDescribeLinksRequest
         OttlaDescribeLinksResponse
+        OttlaInspectLinkRequest
+        OttlaInspectLinkResponse
         OttlaNoteLinkRequest
         OttlaNoteLinkResponse
         ProduceRequest
@@ -865,6 +873,7 @@ macro_rules! with_all_messages {
         OttlaBucketRecord
         OttlaHeadRecord
         OttlaLinkItemRecord
+        OttlaLinkPointRecord
         OttlaLinkRecord
         OttlaLinkedPartitionRecord
         OttlaLinkedTopicRecord

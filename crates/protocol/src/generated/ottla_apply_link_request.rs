@@ -95,6 +95,8 @@ pub struct AppliedGroup {
     pub group_id: Str,
     /// `int8`, in versions 0+.
     pub step: i8,
+    /// `bool`, in versions 0+; tag 0.
+    pub is_share: bool,
     /// `[]AppliedOffset`, in versions 0+.
     pub offsets: Vec<AppliedOffset>,
 }
@@ -103,11 +105,19 @@ impl AppliedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let group_id = r.str(true)?;
         let step = r.i8()?;
+        let mut is_share = false;
         let offsets = r.structs(true, 30, version, AppliedOffset::decode)?;
-        r.skip_tags()?;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                0 => is_share = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             group_id,
             step,
+            is_share,
             offsets,
         })
     }
@@ -116,7 +126,13 @@ impl AppliedGroup {
         w.str(&self.group_id, true, "AppliedGroup.group_id")?;
         w.i8(self.step);
         w.structs(&self.offsets, true, version, AppliedOffset::encode)?;
-        w.uvarint(0);
+        let has_is_share = self.is_share;
+        w.uvarint(u32::from(has_is_share));
+        if has_is_share {
+            let mark = w.begin_tag(0);
+            w.bool(self.is_share);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -103,6 +103,14 @@ pub struct LinkReport {
     pub active_groups: Vec<Str>,
     /// `[]string`, in versions 0+.
     pub waiting_groups: Vec<Str>,
+    /// `[]string`, in versions 0+; tag 0.
+    pub objections: Vec<Str>,
+    /// `[]string`, in versions 0+; tag 1.
+    pub blockers: Vec<Str>,
+    /// `int64`, in versions 0+; tag 2.
+    pub checked_ms: i64,
+    /// `bool`, in versions 0+; tag 3.
+    pub is_throttled: bool,
     /// `[]PartitionReport`, in versions 0+.
     pub partitions: Vec<PartitionReport>,
 }
@@ -119,6 +127,10 @@ impl Default for LinkReport {
             offsets_age_ms: -1,
             active_groups: Vec::new(),
             waiting_groups: Vec::new(),
+            objections: Vec::new(),
+            blockers: Vec::new(),
+            checked_ms: -1,
+            is_throttled: false,
             partitions: Vec::new(),
         }
     }
@@ -135,8 +147,21 @@ impl LinkReport {
         let offsets_age_ms = r.i64()?;
         let active_groups = r.strs(true)?;
         let waiting_groups = r.strs(true)?;
+        let mut objections = Vec::new();
+        let mut blockers = Vec::new();
+        let mut checked_ms = -1;
+        let mut is_throttled = false;
         let partitions = r.structs(true, 76, version, PartitionReport::decode)?;
-        r.skip_tags()?;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                0 => objections = r.strs(true)?,
+                1 => blockers = r.strs(true)?,
+                2 => checked_ms = r.i64()?,
+                3 => is_throttled = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             link_id,
             problem,
@@ -147,6 +172,10 @@ impl LinkReport {
             offsets_age_ms,
             active_groups,
             waiting_groups,
+            objections,
+            blockers,
+            checked_ms,
+            is_throttled,
             partitions,
         })
     }
@@ -162,7 +191,36 @@ impl LinkReport {
         w.strs(&self.active_groups, true, "LinkReport.active_groups")?;
         w.strs(&self.waiting_groups, true, "LinkReport.waiting_groups")?;
         w.structs(&self.partitions, true, version, PartitionReport::encode)?;
-        w.uvarint(0);
+        let has_objections = !self.objections.is_empty();
+        let has_blockers = !self.blockers.is_empty();
+        let has_checked_ms = self.checked_ms != -1;
+        let has_is_throttled = self.is_throttled;
+        w.uvarint(
+            u32::from(has_objections)
+                + u32::from(has_blockers)
+                + u32::from(has_checked_ms)
+                + u32::from(has_is_throttled),
+        );
+        if has_objections {
+            let mark = w.begin_tag(0);
+            w.strs(&self.objections, true, "LinkReport.objections")?;
+            w.end_tag(mark)?;
+        }
+        if has_blockers {
+            let mark = w.begin_tag(1);
+            w.strs(&self.blockers, true, "LinkReport.blockers")?;
+            w.end_tag(mark)?;
+        }
+        if has_checked_ms {
+            let mark = w.begin_tag(2);
+            w.i64(self.checked_ms);
+            w.end_tag(mark)?;
+        }
+        if has_is_throttled {
+            let mark = w.begin_tag(3);
+            w.bool(self.is_throttled);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
@@ -194,6 +252,12 @@ pub struct PartitionReport {
     pub problem: Str,
     /// `string`, in versions 0+.
     pub refusal: Str,
+    /// `int64`, in versions 0+; tag 0.
+    pub last_commit: i64,
+    /// `int64`, in versions 0+; tag 1.
+    pub unsettled_ms: i64,
+    /// `[]OpenTransaction`, in versions 0+; tag 2.
+    pub open: Vec<OpenTransaction>,
 }
 
 impl Default for PartitionReport {
@@ -211,12 +275,15 @@ impl Default for PartitionReport {
             has_direct_producers: false,
             problem: Str::new(),
             refusal: Str::new(),
+            last_commit: -1,
+            unsettled_ms: -1,
+            open: Vec::new(),
         }
     }
 }
 
 impl PartitionReport {
-    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let topic_id = r.uuid()?;
         let partition = r.i32()?;
         let leader_epoch = r.i32()?;
@@ -229,7 +296,18 @@ impl PartitionReport {
         let has_direct_producers = r.bool()?;
         let problem = r.str(true)?;
         let refusal = r.str(true)?;
-        r.skip_tags()?;
+        let mut last_commit = -1;
+        let mut unsettled_ms = -1;
+        let mut open = Vec::new();
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                0 => last_commit = r.i64()?,
+                1 => unsettled_ms = r.i64()?,
+                2 => open = r.structs(true, 17, version, OpenTransaction::decode)?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             topic_id,
             partition,
@@ -243,10 +321,13 @@ impl PartitionReport {
             has_direct_producers,
             problem,
             refusal,
+            last_commit,
+            unsettled_ms,
+            open,
         })
     }
 
-    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         w.uuid(self.topic_id);
         w.i32(self.partition);
         w.i32(self.leader_epoch);
@@ -259,6 +340,52 @@ impl PartitionReport {
         w.bool(self.has_direct_producers);
         w.str(&self.problem, true, "PartitionReport.problem")?;
         w.str(&self.refusal, true, "PartitionReport.refusal")?;
+        let has_last_commit = self.last_commit != -1;
+        let has_unsettled_ms = self.unsettled_ms != -1;
+        let has_open = !self.open.is_empty();
+        w.uvarint(u32::from(has_last_commit) + u32::from(has_unsettled_ms) + u32::from(has_open));
+        if has_last_commit {
+            let mark = w.begin_tag(0);
+            w.i64(self.last_commit);
+            w.end_tag(mark)?;
+        }
+        if has_unsettled_ms {
+            let mark = w.begin_tag(1);
+            w.i64(self.unsettled_ms);
+            w.end_tag(mark)?;
+        }
+        if has_open {
+            let mark = w.begin_tag(2);
+            w.structs(&self.open, true, version, OpenTransaction::encode)?;
+            w.end_tag(mark)?;
+        }
+        Ok(())
+    }
+}
+
+/// Part of [`OttlaDescribeLinksResponse`].
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct OpenTransaction {
+    /// `int64`, in versions 0+.
+    pub producer_id: i64,
+    /// `int64`, in versions 0+.
+    pub offset: i64,
+}
+
+impl OpenTransaction {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let producer_id = r.i64()?;
+        let offset = r.i64()?;
+        r.skip_tags()?;
+        Ok(Self {
+            producer_id,
+            offset,
+        })
+    }
+
+    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        w.i64(self.producer_id);
+        w.i64(self.offset);
         w.uvarint(0);
         Ok(())
     }

@@ -23,6 +23,8 @@ pub struct OttlaLinkRecord {
     pub has_failed_over: bool,
     /// `bool`, in versions 0+.
     pub is_deleted: bool,
+    /// `bool`, in versions 0+; tag 0.
+    pub expects_topics: bool,
 }
 
 impl Message for OttlaLinkRecord {
@@ -39,7 +41,14 @@ impl Message for OttlaLinkRecord {
         let attempts = r.i64()?;
         let has_failed_over = r.bool()?;
         let is_deleted = r.bool()?;
-        r.skip_tags()?;
+        let mut expects_topics = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                0 => expects_topics = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             link_id,
             name,
@@ -48,6 +57,7 @@ impl Message for OttlaLinkRecord {
             attempts,
             has_failed_over,
             is_deleted,
+            expects_topics,
         })
     }
 
@@ -64,7 +74,13 @@ impl Message for OttlaLinkRecord {
         w.i64(self.attempts);
         w.bool(self.has_failed_over);
         w.bool(self.is_deleted);
-        w.uvarint(0);
+        let has_expects_topics = self.expects_topics;
+        w.uvarint(u32::from(has_expects_topics));
+        if has_expects_topics {
+            let mark = w.begin_tag(0);
+            w.bool(self.expects_topics);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -39,6 +39,18 @@ pub struct OttlaLinkedPartitionRecord {
     pub aborted: Vec<i64>,
     /// `bool`, in versions 0+.
     pub is_closed: bool,
+    /// `int64`, in versions 0+; tag 0.
+    pub commits_from: i64,
+    /// `int64`, in versions 0+; tag 1.
+    pub discard_from: i64,
+    /// `int32`, in versions 0+; tag 2.
+    pub discard_epoch: i32,
+    /// `int64`, in versions 0+; tag 3.
+    pub stable_end: i64,
+    /// `int64`, in versions 0+; tag 4.
+    pub gap_from: i64,
+    /// `bool`, in versions 0+; tag 5.
+    pub is_split: bool,
 }
 
 impl Default for OttlaLinkedPartitionRecord {
@@ -59,6 +71,12 @@ impl Default for OttlaLinkedPartitionRecord {
             source_end: -1,
             aborted: Vec::new(),
             is_closed: false,
+            commits_from: -1,
+            discard_from: -1,
+            discard_epoch: -1,
+            stable_end: -1,
+            gap_from: -1,
+            is_split: false,
         }
     }
 }
@@ -85,7 +103,24 @@ impl Message for OttlaLinkedPartitionRecord {
         let source_end = r.i64()?;
         let aborted = r.numbers(true, Reader::i64)?;
         let is_closed = r.bool()?;
-        r.skip_tags()?;
+        let mut commits_from = -1;
+        let mut discard_from = -1;
+        let mut discard_epoch = -1;
+        let mut stable_end = -1;
+        let mut gap_from = -1;
+        let mut is_split = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                0 => commits_from = r.i64()?,
+                1 => discard_from = r.i64()?,
+                2 => discard_epoch = r.i32()?,
+                3 => stable_end = r.i64()?,
+                4 => gap_from = r.i64()?,
+                5 => is_split = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             topic_id,
             partition_id,
@@ -102,6 +137,12 @@ impl Message for OttlaLinkedPartitionRecord {
             source_end,
             aborted,
             is_closed,
+            commits_from,
+            discard_from,
+            discard_epoch,
+            stable_end,
+            gap_from,
+            is_split,
         })
     }
 
@@ -122,7 +163,50 @@ impl Message for OttlaLinkedPartitionRecord {
         w.i64(self.source_end);
         w.numbers(&self.aborted, true, Writer::i64)?;
         w.bool(self.is_closed);
-        w.uvarint(0);
+        let has_commits_from = self.commits_from != -1;
+        let has_discard_from = self.discard_from != -1;
+        let has_discard_epoch = self.discard_epoch != -1;
+        let has_stable_end = self.stable_end != -1;
+        let has_gap_from = self.gap_from != -1;
+        let has_is_split = self.is_split;
+        w.uvarint(
+            u32::from(has_commits_from)
+                + u32::from(has_discard_from)
+                + u32::from(has_discard_epoch)
+                + u32::from(has_stable_end)
+                + u32::from(has_gap_from)
+                + u32::from(has_is_split),
+        );
+        if has_commits_from {
+            let mark = w.begin_tag(0);
+            w.i64(self.commits_from);
+            w.end_tag(mark)?;
+        }
+        if has_discard_from {
+            let mark = w.begin_tag(1);
+            w.i64(self.discard_from);
+            w.end_tag(mark)?;
+        }
+        if has_discard_epoch {
+            let mark = w.begin_tag(2);
+            w.i32(self.discard_epoch);
+            w.end_tag(mark)?;
+        }
+        if has_stable_end {
+            let mark = w.begin_tag(3);
+            w.i64(self.stable_end);
+            w.end_tag(mark)?;
+        }
+        if has_gap_from {
+            let mark = w.begin_tag(4);
+            w.i64(self.gap_from);
+            w.end_tag(mark)?;
+        }
+        if has_is_split {
+            let mark = w.begin_tag(5);
+            w.bool(self.is_split);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -33,6 +33,10 @@ pub struct OttlaLinkedTopicRecord {
     pub fence: i8,
     /// `string`, in versions 0+.
     pub failure: Str,
+    /// `bool`, in versions 0+; tag 0.
+    pub is_gone: bool,
+    /// `bool`, in versions 0+; tag 1.
+    pub keeps_all: bool,
 }
 
 impl Message for OttlaLinkedTopicRecord {
@@ -54,7 +58,16 @@ impl Message for OttlaLinkedTopicRecord {
         let is_forced = r.bool()?;
         let fence = r.i8()?;
         let failure = r.str(true)?;
-        r.skip_tags()?;
+        let mut is_gone = false;
+        let mut keeps_all = false;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                0 => is_gone = r.bool()?,
+                1 => keeps_all = r.bool()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             topic_id,
             link_id,
@@ -68,6 +81,8 @@ impl Message for OttlaLinkedTopicRecord {
             is_forced,
             fence,
             failure,
+            is_gone,
+            keeps_all,
         })
     }
 
@@ -85,7 +100,19 @@ impl Message for OttlaLinkedTopicRecord {
         w.bool(self.is_forced);
         w.i8(self.fence);
         w.str(&self.failure, true, "OttlaLinkedTopicRecord.failure")?;
-        w.uvarint(0);
+        let has_is_gone = self.is_gone;
+        let has_keeps_all = self.keeps_all;
+        w.uvarint(u32::from(has_is_gone) + u32::from(has_keeps_all));
+        if has_is_gone {
+            let mark = w.begin_tag(0);
+            w.bool(self.is_gone);
+            w.end_tag(mark)?;
+        }
+        if has_keeps_all {
+            let mark = w.begin_tag(1);
+            w.bool(self.keeps_all);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ impl Message for WriteTxnMarkersRequest {
 }
 
 /// Part of [`WriteTxnMarkersRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WritableTxnMarker {
     /// `int64`, in versions 0+; producerId.
     pub producer_id: i64,
@@ -46,6 +46,22 @@ pub struct WritableTxnMarker {
     pub coordinator_epoch: i32,
     /// `int8`, in versions 2+; left out of versions that lack it.
     pub transaction_version: i8,
+    /// `int64`, in versions 1+; tag 10000; left out of versions that lack it.
+    pub ottla_decided_at_ms: i64,
+}
+
+impl Default for WritableTxnMarker {
+    fn default() -> Self {
+        Self {
+            producer_id: 0,
+            producer_epoch: 0,
+            transaction_result: false,
+            topics: Vec::new(),
+            coordinator_epoch: 0,
+            transaction_version: 0,
+            ottla_decided_at_ms: -1,
+        }
+    }
 }
 
 impl WritableTxnMarker {
@@ -56,7 +72,14 @@ impl WritableTxnMarker {
         let topics = r.structs(true, 3, version, WritableTxnMarkerTopic::decode)?;
         let coordinator_epoch = r.i32()?;
         let transaction_version = if version == 2 { r.i8()? } else { 0 };
-        r.skip_tags()?;
+        let mut ottla_decided_at_ms = -1;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_decided_at_ms = r.i64()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             producer_id,
             producer_epoch,
@@ -64,6 +87,7 @@ impl WritableTxnMarker {
             topics,
             coordinator_epoch,
             transaction_version,
+            ottla_decided_at_ms,
         })
     }
 
@@ -76,7 +100,13 @@ impl WritableTxnMarker {
         if version == 2 {
             w.i8(self.transaction_version);
         }
-        w.uvarint(0);
+        let has_ottla_decided_at_ms = self.ottla_decided_at_ms != -1;
+        w.uvarint(u32::from(has_ottla_decided_at_ms));
+        if has_ottla_decided_at_ms {
+            let mark = w.begin_tag(10000);
+            w.i64(self.ottla_decided_at_ms);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

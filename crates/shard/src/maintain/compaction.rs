@@ -12,6 +12,7 @@ use types::{TopicPartition, Wall};
 
 use super::cleaner::{PassPace, Place};
 use crate::state::PartitionState;
+use crate::write::copies::settled;
 
 const LOGGER: &str = "ottla_broker::shard::compaction";
 
@@ -89,10 +90,11 @@ impl Compaction {
         };
         let (env, logs) = (&state.node.env, &state.node.logs);
         let (config, now) = without_jumps(env, logs, local_settings(&state.config)?);
+        let stable = settled(state, state.replica.last_stable_offset());
         let pass = state.driver.log.start_compaction(CompactionOrder {
             config,
             now,
-            stable: state.replica.last_stable_offset(),
+            stable,
             is_fully_replicated: state.registration.isr.len() == state.registration.replicas.len(),
             producers: state.replica.producers().clone(),
             key_bytes_max,
@@ -184,7 +186,7 @@ pub(crate) fn roll_if_overdue<E: Env>(state: &mut PartitionState<E>) -> bool {
 pub(crate) fn dirt<E: Env>(state: &PartitionState<E>) -> Option<Dirt> {
     let is_ready = state.driver.is_sound() && state.driver.log.can_compact();
     let settings = local_settings(&state.config).filter(|_| is_ready)?;
-    let stable = state.replica.last_stable_offset();
+    let stable = settled(state, state.replica.last_stable_offset());
     let (settings, now) = without_jumps(&state.node.env, &state.node.logs, settings);
     let dirt = state.driver.log.dirt(stable, now, &settings);
     dirt.is_due(&settings).then_some(dirt)

@@ -161,6 +161,11 @@ impl<E: Env> Partition<E> {
         if !self.state.condition.allows_role_in(leader_epoch) || self.state.cut.is_some() {
             return;
         }
+        if let Some(cut) = crate::write::copies::cut_of_discarded(&self.state) {
+            self.step(work, Input::Stop, None);
+            self.state.cut = Some(cut);
+            return;
+        }
         self.awaits_manifest = None;
         if leader == work.node.config.me && !self.agrees_with_bucket(work) {
             return;

@@ -49,7 +49,11 @@ impl<E: Env> PartitionState<E> {
     /// Whether a consumer that names this leader epoch has read its last record at the source of a link.
     pub fn is_epoch_of_source(&self, epoch: LeaderEpoch) -> bool {
         let linked = self.registration.linked.as_ref();
-        linked.is_some_and(|it| (LeaderEpoch(0)..it.topic.first_epoch).contains(&epoch))
+        // A partition that was added after the switch has never been at the source.
+        let first = linked
+            .map(|it| it.topic.first_epoch)
+            .filter(|it| *it <= self.registration.leader_epoch);
+        first.is_some_and(|it| (LeaderEpoch(0)..it).contains(&epoch))
     }
 
     /// The first offset that clients can read.

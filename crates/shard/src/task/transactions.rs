@@ -148,7 +148,8 @@ impl<E: Env> Hosted<E> {
             },
             coordinator_epoch: order.coordinator_epoch,
         };
-        let batch = end_transaction_batch(id, epoch, marker, work.node.now().wall.into());
+        let time = order.decided_at.unwrap_or(work.node.now().wall.into());
+        let batch = end_transaction_batch(id, epoch, marker, time);
         let header = BatchHeader::parse(&batch).expect("it was built just now");
         let deadline = Some(work.node.deadline(order.timeout_ms));
         let input = Input::Append {

@@ -21,6 +21,7 @@ use crate::diskless::replica::Pointed;
 use crate::maintain::retention::waits_for_dead_letters;
 use crate::message::{DeleteRecords, FetchPartition};
 use crate::state::PartitionState;
+use crate::write::copies::uploadable;
 
 /// What the leader of a tiered partition has that the bucket lacks.
 #[derive(Clone, Debug)]
@@ -62,7 +63,7 @@ impl Backlog {
         let log = &state.driver.log;
         let local_start = log.requested_start().max(next_start.unwrap_or_default());
         let from = head.next_upload(local_start).unwrap_or(local_start);
-        let stable_end = state.replica.end_for(upload_isolation().into());
+        let stable_end = uploadable(state, state.replica.end_for(upload_isolation().into()));
         let bytes_from = |offset| log.bytes_from(offset) + pointed.bytes_from(offset);
         let bytes = bytes_from(from);
         Some(Backlog {

@@ -3,7 +3,7 @@
 //! Handlers and links act on an image that can be old. So the partition itself checks who may append.
 
 use env::Env;
-use partition::ProducerState;
+use partition::{Cut, ProducerState};
 use records::{Batch, BatchHeader};
 use storage::batch_meta;
 use tokio::sync::oneshot;
@@ -86,4 +86,35 @@ pub(crate) fn refusal<E: Env>(
     }
     let has_twin = (state.replica.producers()).has_twin(&batch_meta::of_header(header));
     has_twin.then_some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+}
+
+/// The cut with which this replica carries out the [`Discard`](metadata::links::Discard) of a link.
+pub(crate) fn cut_of_discarded<E: Env>(state: &PartitionState<E>) -> Option<Cut> {
+    let (registration, replica) = (&state.registration, &state.replica);
+    let discard = registration.linked.as_ref()?.progress.discard?;
+    let last_epoch = replica.epochs().epoch_at(Offset(replica.log_end().0 - 1))?;
+    let is_due = registration.leader_epoch >= discard.epoch
+        && last_epoch < discard.epoch
+        && discard.from < replica.log_end()
+        && !replica.is_offline();
+    is_due.then_some(Cut::Truncate { to: discard.from })
+}
+
+/// Lowers `end` to the records that no failover can discard. Only those may be compacted.
+pub(crate) fn settled<E: Env>(state: &PartitionState<E>, end: NextOffset) -> NextOffset {
+    match (state.registration.copy()).and_then(|it| it.progress.commits_from) {
+        Some(first) => {
+            let settled = state.node.config.replication.image().settled_end(state.id);
+            end.min(settled.unwrap_or(first.end_before()))
+        }
+        None => end,
+    }
+}
+
+/// The same for uploads. The backlog of a new copy does not wait, because it can be larger than the disk.
+pub(crate) fn uploadable<E: Env>(state: &PartitionState<E>, end: NextOffset) -> NextOffset {
+    match (state.registration.copy()).is_some_and(|it| it.progress.may_skip) {
+        true => end,
+        false => settled(state, end),
+    }
 }

@@ -83,6 +83,8 @@ pub struct WriteMarker {
     /// See [`txn::Markers::is_bumped`].
     pub is_bumped: bool,
     pub coordinator_epoch: i32,
+    /// See [`txn::Markers::decided_at`].
+    pub decided_at: Option<types::TimestampMs>,
     pub timeout_ms: i64,
     pub reply: Reply<()>,
 }

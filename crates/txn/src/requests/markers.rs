@@ -23,6 +23,8 @@ pub struct Markers {
     pub committed: bool,
     /// Whether the records of the transaction have a lower epoch than its markers.
     pub is_bumped: bool,
+    /// The timestamp of all these markers. A link tells by it which markers belong to one transaction.
+    pub decided_at: types::TimestampMs,
     pub partitions: Partitions,
 }
 

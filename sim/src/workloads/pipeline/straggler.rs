@@ -177,6 +177,7 @@ impl Straggler<'_> {
             }],
             coordinator_epoch,
             transaction_version,
+            ..Default::default()
         };
         let result = self.wire.mark(at, marker.clone()).await;
         actor.judge(invariant, result.is_err(), || {

@@ -13,6 +13,8 @@ keys! {
         "Whether a dead letter contains the key, the value and the headers of the record, and not only its place." Implemented;
     hidden "errors.deadletterqueue.topic.name" String "" [Any] Medium ClusterWide
         "The topic that gets the records which the share group has rejected or was delivered too often." Implemented;
+    hidden "ottla.sealed.by" List "" [Any] Low ClusterWide
+        "While this list has an entry, the group takes no members. A link of another cluster adds one when the group moves there." Implemented;
     hidden "ottla.share.backoff.max.ms" Int "60000" [AtLeast(0)] Medium ClusterWide
         "The longest wait between two deliveries of a record." Implemented;
     hidden "ottla.share.backoff.ms" Int "0" [AtLeast(0)] Medium ClusterWide
