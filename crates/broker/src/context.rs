@@ -72,7 +72,10 @@ impl<E: Env> Context<E> {
             moves: Moves::default(),
         };
         let share = Arc::new(share);
-        let links = Links::new(share.clone(), guard.authorizer.is_some());
+        let links = Links::new(
+            share.clone(),
+            guard.authorizer.as_ref().map(|it| it.super_users.clone()),
+        );
         Context {
             links: Arc::new(links),
             env,

@@ -58,6 +58,7 @@ impl Controller {
         });
         let results = results.collect();
         draft.extend(decided.into_records());
+        crate::links::keep_users(&self.image, draft);
         self.revoke_tokens(draft);
         self.store_decoy_secret(draft);
         AlterUserScramCredentialsResponse {

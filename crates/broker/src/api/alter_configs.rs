@@ -12,23 +12,32 @@ use types::ErrorCode;
 use super::describe_configs::check_resource;
 use super::screened::Screened;
 use super::{Call, key_stores, loggers};
-use crate::guard::{AlterConfigs, needs};
+use crate::guard::{Alter, AlterConfigs, needs};
 use crate::net::answer::Reply;
 
-needs!(AlterConfigsRequest, IncrementalAlterConfigsRequest:
-    AlterConfigs on Topic, AlterConfigs on Group, AlterConfigs on Cluster);
+needs!(AlterConfigsRequest: AlterConfigs on Topic, AlterConfigs on Group, AlterConfigs on Cluster);
+needs!(IncrementalAlterConfigsRequest:
+    AlterConfigs on Topic, AlterConfigs on Group, AlterConfigs on Cluster, Alter on Cluster);
 
 const SET: i8 = 0;
 
 macro_rules! handler {
-    ($name:ident($request:ty) -> $response:ident, $decide_here:expr, $is_set:expr) => {
+    ($name:ident($request:ty) -> $response:ident, $decide_here:expr, $is_set:expr, is_incremental: $is_incremental:literal) => {
         pub(crate) async fn $name<E: Env>(call: Call<'_, E>, mut request: $request) -> Reply {
             let screened = Screened::new(&mut request.resources, |it| {
                 let (kind, name) = (it.resource_type, &it.resource_name);
-                (
-                    (kind, name.clone()),
-                    check_resource(&call.access, AlterConfigs, kind, name),
-                )
+                // Whoever may lock a group out with an ACL may also seal it.
+                let seals_group = $is_incremental
+                    && kind == ResourceType::Group.number()
+                    && it
+                        .configs
+                        .iter()
+                        .all(|it| it.name == metadata::links::SEALED_BY);
+                let allowed = match seals_group && call.access.allows_cluster(Alter) {
+                    true => Ok(()),
+                    false => check_resource(&call.access, AlterConfigs, kind, name),
+                };
+                ((kind, name.clone()), allowed)
             });
             for it in request.resources.iter().filter(|_| !request.validate_only) {
                 // Without the values, which can be secrets.
@@ -90,8 +99,8 @@ macro_rules! handler {
     };
 }
 
-handler!(incremental(IncrementalAlterConfigsRequest) -> incremental_alter_configs_response, alter_loggers, |it| it.config_operation == SET);
-handler!(replace(AlterConfigsRequest) -> alter_configs_response, |_, _| Vec::new(), |_| true);
+handler!(incremental(IncrementalAlterConfigsRequest) -> incremental_alter_configs_response, alter_loggers, |it| it.config_operation == SET, is_incremental: true);
+handler!(replace(AlterConfigsRequest) -> alter_configs_response, |_, _| Vec::new(), |_| true, is_incremental: false);
 
 /// Takes the log levels out of the request, and changes them.
 fn alter_loggers<E: Env>(

@@ -85,5 +85,8 @@ fn partition_of_group<E: Env, R: GroupRequest>(
         }
         return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
     }
+    if operation == Read && !R::PASSES_SEAL && image.is_group_sealed(group_id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    }
     partition_of(&image, OFFSETS_TOPIC, group_id)
 }

@@ -1,23 +1,25 @@
-//! OttlaAlterLink, OttlaDescribeLinks and OttlaApplyLink (keys 1000, 1001, 1003).
+//! OttlaAlterLink, OttlaDescribeLinks, OttlaApplyLink and OttlaInspectLink (keys 1000, 1001, 1003, 1004).
 
 use env::Env;
-use metadata::links::{Action, Definition, encode};
+use metadata::links::{Action, encode};
 use protocol::ottla_describe_links_response::MetadataEntry;
 use protocol::{
     MetadataRecord, OttlaAlterLinkRequest, OttlaAlterLinkResponse, OttlaApplyLinkRequest,
-    OttlaDescribeLinksRequest, OttlaDescribeLinksResponse, TopicRecord,
+    OttlaDescribeLinksRequest, OttlaDescribeLinksResponse, OttlaInspectLinkRequest,
+    OttlaInspectLinkResponse, TopicRecord,
 };
 use types::ErrorCode;
 
 use super::Call;
 use super::quorum::WithError;
-use crate::guard::{ClusterAction, Describe, needs};
+use crate::guard::{Alter, ClusterAction, Describe, needs};
 use crate::links::Preview;
 use crate::net::answer::Reply;
 
 needs!(OttlaAlterLinkRequest: only Alter on Cluster);
 needs!(OttlaDescribeLinksRequest: Describe on Cluster, ClusterAction on Cluster);
 needs!(OttlaApplyLinkRequest: only ClusterAction on Cluster);
+needs!(OttlaInspectLinkRequest: Alter on Cluster, ClusterAction on Cluster);
 
 /// The record and the report of a partition, as structs and as bytes.
 const PARTITION_BYTES: usize = 512;
@@ -29,19 +31,21 @@ pub(crate) async fn alter<E: Env>(call: Call<'_, E>, mut request: OttlaAlterLink
         call.access
             .audit(format_args!("{action:?} link {name:.256} {items:?}"));
     }
-    let mut preview = Preview::default();
-    if action == Ok(Action::Create) {
-        match look_at_source(&call, &request).await {
-            Ok(found) => preview = found,
-            Err(why) => {
-                return call.to.now(&OttlaAlterLinkResponse {
-                    error_message: Some(why.into()),
-                    ..WithError::with_error(ErrorCode::INVALID_REQUEST)
-                });
-            }
+    let looked = look_at_source(&call, &request).await;
+    let looked = looked.map_err(|why| (ErrorCode::INVALID_REQUEST, why));
+    let preview = match looked.and_then(|it| match it.refusal {
+        Some(why) => Err((ErrorCode::POLICY_VIOLATION, why)),
+        None => Ok(it),
+    }) {
+        Ok(found) => found,
+        Err((error, why)) => {
+            return call.to.now(&OttlaAlterLinkResponse {
+                error_message: Some(why.into()),
+                ..WithError::with_error(error)
+            });
         }
-        request.source_cluster_id = preview.source_cluster_id;
-    }
+    };
+    request.source_cluster_id = preview.source_cluster_id;
     let decided = call.forward(Ok(request)).await;
     call.to.now(&OttlaAlterLinkResponse {
         topics: preview.topics,
@@ -54,15 +58,35 @@ async fn look_at_source<E: Env>(
     call: &Call<'_, E>,
     request: &OttlaAlterLinkRequest,
 ) -> Result<Preview, String> {
+    let (runner, host) = (
+        call.context.cluster.process.links.clone(),
+        call.context.links.clone(),
+    );
+    let runner = runner.ok_or("this node runs no links")?;
+    if !matches!(
+        Action::try_from(request.action),
+        Ok(Action::Create | Action::Reverse)
+    ) {
+        let refusal = runner.vet(host, request.clone()).await.err();
+        return Ok(Preview {
+            refusal,
+            ..Preview::default()
+        });
+    }
     // The name becomes that of a file.
     metadata::names::check(&request.name)
         .map_err(|_| "the name of a link can have letters, digits, `.`, `_` and `-`")?;
-    let definition = Definition::default().with(&request.settings)?;
-    let runner = call.context.cluster.process.links.clone();
-    let runner = runner.ok_or("this node runs no links")?;
-    runner
-        .preview(call.context.links.clone(), request.name.clone(), definition)
-        .await
+    runner.preview(host, request.clone()).await
+}
+
+pub(crate) async fn inspect<E: Env>(call: Call<'_, E>, request: OttlaInspectLinkRequest) -> Reply {
+    if !call.access.allows_cluster(ClusterAction)
+        && let Err(error) = call.access.check_cluster(Alter)
+    {
+        return call.to.now(&OttlaInspectLinkResponse::with_error(error));
+    }
+    let response = call.context.links.clone().inspect(request).await;
+    call.to.now(&response)
 }
 
 pub(crate) async fn describe<E: Env>(

@@ -111,5 +111,5 @@ with_error! {
     BrokerRegistrationResponse BrokerHeartbeatResponse ControllerRegistrationResponse
     AlterPartitionResponse AllocateProducerIdsResponse AssignReplicasToDirsResponse
     CreateDelegationTokenResponse RenewDelegationTokenResponse ExpireDelegationTokenResponse
-    DescribeDelegationTokenResponse OttlaAlterLinkResponse OttlaNoteLinkResponse
+    DescribeDelegationTokenResponse OttlaAlterLinkResponse OttlaInspectLinkResponse OttlaNoteLinkResponse
 }

@@ -157,7 +157,12 @@ async fn offsets<E: Env>(
         let partitions = named.partitions.iter().map(|&index| match topic {
             Ok(topic) => {
                 let id = topic.id_of(index);
-                describe_partition(index, summaries.get(&id).copied(), ends.get(&id))
+                let mut summary = summaries.get(&id).copied();
+                if let Some(Ok(it)) = &mut summary {
+                    it.start_offset = (image.end_of_gap(&topic.name, index, it.start_offset))
+                        .unwrap_or(it.start_offset);
+                }
+                describe_partition(index, summary, ends.get(&id))
             }
             Err(error) => {
                 describe_partition(index, (error == FORBIDDEN).then_some(Err(error)), None)

@@ -102,11 +102,19 @@ impl<E: Env> Links<E> {
         let step = GroupStep::try_from(wanted.step).or(Err(ErrorCode::INVALID_REQUEST))?;
         let (group_id, coordinators) = (&wanted.group_id, &self.coordinators);
         let partition = partition_of(image, OFFSETS_TOPIC, group_id);
+        let sets_starts = wanted.is_share && !wanted.offsets.is_empty();
+        let item = image.links().item(ItemKind::Group, group_id);
+        if (step == GroupStep::Forget || sets_starts)
+            && !item.is_some_and(|(owner, state)| owner == link && step.is_allowed_in(state))
+        {
+            return Err(ErrorCode::INVALID_UPDATE_VERSION);
+        }
+        if sets_starts {
+            return self
+                .set_share_starts(image, group_id, step, &wanted.offsets)
+                .await;
+        }
         if step == GroupStep::Forget {
-            let item = image.links().item(ItemKind::Group, group_id);
-            if !item.is_some_and(|(owner, state)| owner == link && step.is_allowed_in(state)) {
-                return Err(ErrorCode::INVALID_UPDATE_VERSION);
-            }
             let group_id = group_id.clone();
             let deleted = coordinators
                 .ask_group(partition, Origin::default(), DeleteGroup { group_id })

@@ -1,8 +1,9 @@
 //! The node as a [`LinkHost`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+use bytes::Bytes;
 use env::{Clock, Env, watch};
 use futures_util::future::BoxFuture;
 use metadata::Image;
@@ -11,9 +12,10 @@ use metadata::names::OFFSETS_TOPIC;
 use peers::Peers;
 use protocol::{
     OttlaApplyLinkRequest, OttlaApplyLinkResponse, OttlaDescribeLinksRequest,
-    OttlaDescribeLinksResponse, OttlaNoteLinkRequest, OttlaNoteLinkResponse, Request, Str,
+    OttlaDescribeLinksResponse, OttlaInspectLinkRequest, OttlaInspectLinkResponse,
+    OttlaNoteLinkRequest, OttlaNoteLinkResponse, Request, Str,
 };
-use records::BatchHeader;
+use security::Principal;
 use shard::{CopyOrder, FirstBatches, Isolation, Produce, ShardMessage, Unsynced};
 use types::{BrokerId, ErrorCode, Mono, Offset, TopicPartition};
 
@@ -31,21 +33,22 @@ const WAITING_MS: i64 = 15_000;
 pub(crate) struct Links<E: Env> {
     pub(super) coordinators: Arc<Coordinators<E>>,
     reads: Arc<ShareServices<E>>,
-    has_authorizer: bool,
+    /// `None` without an authorizer.
+    super_users: Option<BTreeSet<Principal>>,
     peers: Peers<E>,
     /// When a member last tried to join each held group.
     waiting: Mutex<BTreeMap<Str, Mono>>,
 }
 
 impl<E: Env> Links<E> {
-    pub fn new(reads: Arc<ShareServices<E>>, has_authorizer: bool) -> Links<E> {
+    pub fn new(reads: Arc<ShareServices<E>>, super_users: Option<BTreeSet<Principal>>) -> Links<E> {
         let coordinators = reads.coordinators.clone();
         let dialer = &coordinators.cluster.config.security.to_brokers;
         Links {
             peers: Peers::new(coordinators.env.clone(), dialer, PEER_MS),
             coordinators,
             reads,
-            has_authorizer,
+            super_users,
             waiting: Mutex::default(),
         }
     }
@@ -121,7 +124,11 @@ impl<E: Env> LinkHost for Links<E> {
     }
 
     fn has_authorizer(&self) -> bool {
-        self.has_authorizer
+        self.super_users.is_some()
+    }
+
+    fn is_super_user(&self, principal: &Principal) -> bool {
+        self.super_users.iter().any(|it| it.contains(principal))
     }
 
     fn queued_request_bytes_max(&self) -> usize {
@@ -144,7 +151,12 @@ impl<E: Env> LinkHost for Links<E> {
         })
     }
 
-    fn batch_at(&self, id: TopicPartition, offset: Offset) -> BoxFuture<'_, Option<BatchHeader>> {
+    fn read(
+        &self,
+        id: TopicPartition,
+        mut offset: Offset,
+        bytes: usize,
+    ) -> BoxFuture<'_, Result<Bytes, ErrorCode>> {
         Box::pin(async move {
             let log = Log {
                 services: &self.reads,
@@ -152,9 +164,15 @@ impl<E: Env> LinkHost for Links<E> {
                 isolation: Isolation::Uncommitted,
                 leader_epoch: None,
             };
-            match log.read(offset, 1, Weak::new(), Unsynced::Wait).await {
-                Ok(Found::Batches(chunks, _)) => BatchHeader::parse(&chunks.concat()).ok(),
-                _ => None,
+            loop {
+                match log.read(offset, bytes, Weak::new(), Unsynced::Wait).await? {
+                    Found::Batches(chunks, _) => return Ok(chunks.concat().into()),
+                    Found::LogStart(start) if start > offset => offset = start,
+                    Found::Nothing => return Ok(Bytes::new()),
+                    Found::LogStart(_) | Found::TryAgain => {
+                        return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+                    }
+                }
             }
         })
     }
@@ -193,6 +211,22 @@ impl<E: Env> LinkHost for Links<E> {
         Box::pin(async move {
             match self.is_me(broker) {
                 true => Some(self.apply(request).await),
+                false => {
+                    self.call(broker, &request, super::apply::PATIENCE_MS.into())
+                        .await
+                }
+            }
+        })
+    }
+
+    fn inspect_on(
+        self: Arc<Self>,
+        broker: BrokerId,
+        request: OttlaInspectLinkRequest,
+    ) -> BoxFuture<'static, Option<OttlaInspectLinkResponse>> {
+        Box::pin(async move {
+            match self.is_me(broker) {
+                true => Some(self.inspect(request).await),
                 false => {
                     self.call(broker, &request, super::apply::PATIENCE_MS.into())
                         .await

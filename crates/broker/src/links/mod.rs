@@ -6,23 +6,28 @@
 //! |---|---|
 //! | `host` | the node as a [`LinkHost`] |
 //! | `apply` | carries out what a steward wants of this broker's partitions and groups |
+//! | `inspect` | says what this broker has: groups with their offsets, and users |
+//! | `shares` | the start offsets of share groups |
 
 mod apply;
 mod host;
+mod inspect;
+mod shares;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use env::watch;
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::Definition;
 use protocol::ottla_alter_link_response::PlannedTopic;
 use protocol::ottla_describe_links_response::LinkReport;
 use protocol::{
-    OttlaApplyLinkRequest, OttlaApplyLinkResponse, OttlaDescribeLinksResponse,
+    OttlaAlterLinkRequest, OttlaApplyLinkRequest, OttlaApplyLinkResponse,
+    OttlaDescribeLinksResponse, OttlaInspectLinkRequest, OttlaInspectLinkResponse,
     OttlaNoteLinkRequest, OttlaNoteLinkResponse, Str,
 };
-use records::BatchHeader;
+use security::Principal;
 pub use shard::{Copied, CopyOrder, CopyState, FirstBatches, Produce, Produced};
 use types::{BrokerId, ErrorCode, Offset, TopicPartition};
 
@@ -37,9 +42,22 @@ pub trait LinkRunner: Send + Sync {
     fn preview(
         &self,
         host: Arc<dyn LinkHost>,
-        name: Str,
-        definition: Definition,
+        request: OttlaAlterLinkRequest,
     ) -> BoxFuture<'_, Result<Preview, String>>;
+
+    /// Checks that a link has the permissions at its source which this step needs. The error says what it lacks.
+    fn vet(
+        &self,
+        host: Arc<dyn LinkHost>,
+        request: OttlaAlterLinkRequest,
+    ) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Reads copies, or compares this cluster with the source.
+    fn inspect(
+        &self,
+        host: Arc<dyn LinkHost>,
+        request: OttlaInspectLinkRequest,
+    ) -> BoxFuture<'_, Result<OttlaInspectLinkResponse, String>>;
 
     /// Takes the batch of a producer for a copy, and answers it.
     fn forward(&self, produce: Produce);
@@ -54,6 +72,8 @@ pub struct Preview {
     pub topics: Vec<PlannedTopic>,
     /// What does not come along.
     pub notes: Vec<Str>,
+    /// Why the step would give a wrong result, and what to do.
+    pub refusal: Option<String>,
 }
 
 /// The node, as its links see it.
@@ -65,6 +85,8 @@ pub trait LinkHost: Send + Sync {
 
     fn has_authorizer(&self) -> bool;
 
+    fn is_super_user(&self, principal: &Principal) -> bool;
+
     /// The memory for the requests of all clients.
     fn queued_request_bytes_max(&self) -> usize;
 
@@ -73,8 +95,13 @@ pub trait LinkHost: Send + Sync {
     /// Hands the order to the shard of its partition.
     fn copy(&self, order: CopyOrder) -> BoxFuture<'_, ()>;
 
-    /// The header of the first committed batch from `offset` on, if this node leads the partition and can read it.
-    fn batch_at(&self, id: TopicPartition, offset: Offset) -> BoxFuture<'_, Option<BatchHeader>>;
+    /// About `bytes` of the committed batches from `offset` on, or from the start of the log. This node must lead it.
+    fn read(
+        &self,
+        id: TopicPartition,
+        offset: Offset,
+        bytes: usize,
+    ) -> BoxFuture<'_, Result<Bytes, ErrorCode>>;
 
     /// The partition of `__consumer_offsets` for a group. It creates that topic if it is missing.
     fn coordinator(&self, group: Str) -> BoxFuture<'_, Result<TopicPartition, ErrorCode>>;
@@ -93,4 +120,11 @@ pub trait LinkHost: Send + Sync {
         broker: BrokerId,
         request: OttlaApplyLinkRequest,
     ) -> BoxFuture<'_, Option<OttlaApplyLinkResponse>>;
+
+    /// `None` if the broker does not respond.
+    fn inspect_on(
+        self: Arc<Self>,
+        broker: BrokerId,
+        request: OttlaInspectLinkRequest,
+    ) -> BoxFuture<'static, Option<OttlaInspectLinkResponse>>;
 }

@@ -79,7 +79,8 @@ pub(super) async fn add_offsets<E: Env>(
             if summary.start_offset != NO_START {
                 let count = summary.delivery_complete_count.max(0);
                 finished.insert((group.group_id.clone(), id), count.into());
-                offsets.push((id.partition.0, summary.start_offset));
+                let past_gap = image.end_of_gap(&topic, id.partition.0, summary.start_offset);
+                offsets.push((id.partition.0, past_gap.unwrap_or(summary.start_offset)));
             }
         }
         given_up.push(GivenUp {

@@ -169,6 +169,7 @@ apis! {
     OttlaDescribeLinksRequest 0..=0, 4 * KIB => links::describe;
     OttlaNoteLinkRequest 0..=0, 16 * MIB => quorum::controller;
     OttlaApplyLinkRequest 0..=0, 16 * MIB => links::apply;
+    OttlaInspectLinkRequest 0..=0, 16 * MIB => links::inspect;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

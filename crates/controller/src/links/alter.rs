@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use metadata::configs::validate;
 use metadata::links::{
-    Action, Definition, ItemKind, ItemState, Link, LinkedTopic, Phase, Progress, Terms,
+    Action, Definition, ItemKind, ItemState, LEVEL, Link, LinkedTopic, Phase, Progress, Terms,
 };
 use metadata::{TopicImage, names};
 use protocol::{
@@ -60,7 +60,8 @@ impl Controller {
             found.ok_or_else(|| Refused::new(ErrorCode::RESOURCE_NOT_FOUND, why()))
         };
         match Action::try_from(request.action).map_err(Refused::request)? {
-            Action::Create => self.create_link(request, draft),
+            Action::Create | Action::Reverse => self.create_link(request, draft),
+            Action::Abandon => self.abandon(link()?, request.is_unfenced, draft),
             Action::Alter => self.redefine(link()?, &request.settings, draft),
             Action::Delete => self.delete_link(link()?, request.is_forced, draft),
             Action::Promote => self.promote(link()?, request, draft),
@@ -80,7 +81,17 @@ impl Controller {
             Refused::request("The name of a link can have letters, digits, `.`, `_` and `-`.")
         })?;
         let definition = self.checked(Definition::default(), &request.settings)?;
-        if let Some(old) = links.named(name) {
+        let is_reversed = request.action == Action::Reverse as i8;
+        // The topics have come here through such a link, and have left again.
+        let is_replaced = |it: &Link| {
+            is_reversed
+                && it.source_cluster_id == request.source_cluster_id
+                && links.is_finished(it)
+        };
+        for old in links.all().filter(|it| is_replaced(it)) {
+            self.delete_link(old, false, draft)?;
+        }
+        if let Some(old) = links.named(name).filter(|it| !is_replaced(it)) {
             let is_same = old.definition == definition && !old.has_failed_over;
             if is_same && old.source_cluster_id == request.source_cluster_id {
                 return Ok(());
@@ -91,7 +102,7 @@ impl Controller {
         if links.all().count() >= LINKS_MAX {
             return Err(not_now(format!("A cluster can have {LINKS_MAX} links.")));
         }
-        draft.extend(Vec::from_iter(self.enable_links()?));
+        draft.extend(Vec::from_iter(self.enable_links(LEVEL)?));
         let link = Link {
             id: self.fresh_ids().next(),
             name: name.detached(),
@@ -99,6 +110,7 @@ impl Controller {
             definition,
             attempts: 0,
             has_failed_over: false,
+            expects_topics: false,
         };
         if self.image.next_producer_id() < ProducerId::UNIQUE_FROM.0
             && !mutant!("link-keeps-the-producer-ids")
@@ -110,7 +122,10 @@ impl Controller {
             draft.push(record.into());
         }
         draft.push(link.to_record().into());
-        Ok(())
+        match is_reversed {
+            true => self.reverse(&link, request, draft),
+            false => Ok(()),
+        }
     }
 
     fn checked(&self, old: Definition, changes: &[Str]) -> Result<Definition, Refused> {
@@ -132,8 +147,11 @@ impl Controller {
     }
 
     fn redefine(&self, link: &Link, changes: &[Str], draft: &mut Draft) -> Result<(), Refused> {
+        let definition = self.checked(link.definition.clone(), changes)?;
+        let chooses_topics = |it: &Str| matches!(it.split('=').next(), Some("topics" | "exclude"));
         let new = Link {
-            definition: self.checked(link.definition.clone(), changes)?,
+            definition,
+            expects_topics: link.expects_topics || changes.iter().any(chooses_topics),
             ..link.clone()
         };
         if link.has_failed_over && new.definition.forwards && !link.definition.forwards {
@@ -142,6 +160,7 @@ impl Controller {
             ));
         }
         if new != *link {
+            draft.extend(Vec::from_iter(self.enable_links(LEVEL)?));
             draft.push(new.to_record().into());
         }
         Ok(())
@@ -155,12 +174,7 @@ impl Controller {
     ) -> Result<(), Refused> {
         for (topic, linked) in self.copies(link, &[])? {
             let name = &topic.name;
-            if linked.phase != Phase::Copying {
-                let phase = linked.phase.name();
-                return Err(not_now(format!(
-                    "The topic {name} is {phase}. Wait until that has ended."
-                )));
-            }
+            check_is_calm(topic, linked)?;
             if !deletes_copies {
                 return Err(not_now(format!(
                     "The link still copies {name}. Promote its topics or fail them over to keep them, \
@@ -190,12 +204,9 @@ impl Controller {
         for (topic, linked) in &topics {
             let name = &topic.name;
             if matches!(linked.phase, Phase::Cancelling | Phase::FailingOver) {
-                let phase = linked.phase.name();
-                return Err(not_now(format!(
-                    "The topic {name} is {phase}. Wait until that has ended."
-                )));
+                check_is_calm(topic, linked)?;
             }
-            let mut partitions = topic.linked_partitions();
+            let mut partitions = topic.linked_partitions().filter(|_| !linked.is_gone);
             if let Some((id, it)) = partitions.find(|(_, it)| !it.progress.stopped.is_empty()) {
                 let (index, why) = (id.partition, &it.progress.stopped);
                 return Err(not_now(format!(
@@ -204,7 +215,58 @@ impl Controller {
             }
         }
         topics.retain(|(_, it)| it.phase == Phase::Copying);
-        begin(link.clone(), &topics, Phase::Requested, request, draft);
+        let (gone, topics): (Topics<'_>, Topics<'_>) =
+            topics.into_iter().partition(|(_, it)| it.is_gone);
+        let link = begin(
+            link.clone(),
+            &topics,
+            Phase::Requested,
+            terms(request),
+            draft,
+        );
+        // The source has nothing more to send for these, and nothing to fence.
+        if !gone.is_empty() {
+            let terms = Terms {
+                is_unfenced: true,
+                keeps_all: true,
+                ..Terms::default()
+            };
+            begin(link, &gone, Phase::FailingOver, terms, draft);
+        }
+        Ok(())
+    }
+
+    fn abandon(&self, link: &Link, lifts_all: bool, draft: &mut Draft) -> Result<(), Refused> {
+        draft.extend(Vec::from_iter(self.enable_links(LEVEL)?));
+        let mut new = link.clone();
+        new.definition.forwards = false;
+        let mut has_switched = link.has_failed_over;
+        for (topic, linked) in self.image.topics_of_link(link.id) {
+            if !linked.phase.is_switched() {
+                check_is_calm(topic, linked)?;
+            } else if lifts_all {
+                let mut linked = linked.clone();
+                (linked.terms.is_unfenced, has_switched) = (true, true);
+                draft.push(linked.to_record(topic.id).into());
+            } else {
+                return Err(not_now(format!(
+                    "The topic {} belongs to this cluster already, and the source lacks its new records. `ottla link \
+                     reverse` fails back to an Ottla cluster, and --lift-all opens the source without those records.",
+                    topic.name
+                )));
+            }
+        }
+        new.definition.leaves_groups_unfenced |= has_switched;
+        draft.push(new.to_record().into());
+        for (group, state) in self.image.links().items_of(link.id, ItemKind::Group) {
+            let next = match state {
+                _ if has_switched => continue,
+                ItemState::Held | ItemState::Returning => continue,
+                ItemState::Wanted | ItemState::Sealed => ItemState::Held,
+                ItemState::Moved => ItemState::Returning,
+            };
+            draft.push(link.item(ItemKind::Group, group, Some(next)));
+        }
         Ok(())
     }
 
@@ -220,7 +282,7 @@ impl Controller {
             has_failed_over: link.has_failed_over || request.items.is_empty(),
             ..link.clone()
         };
-        begin(new, &topics, Phase::FailingOver, request, draft);
+        begin(new, &topics, Phase::FailingOver, terms(request), draft);
         for (topic, _) in topics {
             switch::reopen(topic, draft);
         }
@@ -262,6 +324,11 @@ impl Controller {
         };
         for group in &request.items {
             match self.image.links().item(ItemKind::Group, group) {
+                Some((owner, ItemState::Returning)) if owner == link.id => {
+                    return Err(not_now(format!(
+                        "The group {group} is going back to the source. Wait until that has ended."
+                    )));
+                }
                 Some((owner, state)) if owner == link.id && state >= wanted => {}
                 Some((owner, _)) if owner == link.id => {
                     draft.push(link.item(ItemKind::Group, group, Some(wanted)));
@@ -291,26 +358,42 @@ impl Controller {
     }
 }
 
+fn check_is_calm(topic: &TopicImage, linked: &LinkedTopic) -> Result<(), Refused> {
+    match linked.phase {
+        Phase::Copying => Ok(()),
+        phase => Err(not_now(format!(
+            "The topic {} is {}. Wait until that has ended.",
+            topic.name,
+            phase.name()
+        ))),
+    }
+}
+
+fn terms(request: &OttlaAlterLinkRequest) -> Terms {
+    Terms {
+        timeout_ms: request.timeout_ms,
+        is_unfenced: request.is_unfenced,
+        allows_everyone: request.allows_everyone,
+        is_forced: request.is_forced,
+        keeps_all: request.keeps_all,
+    }
+}
+
 /// Gives the topics a new attempt.
 fn begin(
     mut link: Link,
     topics: &Topics<'_>,
     phase: Phase,
-    request: &OttlaAlterLinkRequest,
+    terms: Terms,
     draft: &mut Draft,
-) {
-    let terms = Terms {
-        timeout_ms: request.timeout_ms,
-        is_unfenced: request.is_unfenced,
-        allows_everyone: request.allows_everyone,
-        is_forced: request.is_forced,
-    };
+) -> Link {
     link.attempts += 1;
     draft.push(link.to_record().into());
     for (topic, linked) in topics {
         let begun = linked.begun(phase, link.attempts, terms);
         draft.push(begun.to_record(topic.id).into());
     }
+    link
 }
 
 /// The first id of a random range of producer ids.

@@ -5,23 +5,28 @@
 //! | `alter` | OttlaAlterLink: the commands of operators |
 //! | `notes` | OttlaNoteLink: the proposals of stewards and leaders |
 //! | `topics` | creates copies, and keeps them in line with their sources |
+//! | `rights` | follows ACLs, quotas and users, and lifts the fences of other clusters' links |
+//! | `reverse` | makes copies of the topics of a former primary |
 //! | `switch` | hands topics and groups over to this cluster |
 //!
 //! This file has what other requests may not do to a copy.
 
 mod alter;
 mod notes;
+mod reverse;
+mod rights;
 mod switch;
 mod topics;
 
 use std::collections::BTreeMap;
 
 use metadata::features::{LINKS_VERSION, supports};
-use metadata::links::{Link, SEALED_BY};
+use metadata::links::{LEVEL, Link, SEALED_BY};
 use metadata::{ConfigResource, ResourceType};
 use protocol::{FeatureLevelRecord, MetadataRecord, Str};
 use types::ErrorCode;
 
+pub(crate) use self::rights::keep_users;
 use crate::Controller;
 use crate::alter_configs::Change;
 use crate::diskless::DISKLESS;
@@ -66,16 +71,29 @@ impl Controller {
         target: &ConfigResource,
         changes: &[Change],
     ) -> Result<Vec<MetadataRecord>, Refused> {
+        let is_seal = |(key, value): &Change| {
+            *key == SEALED_BY && value.as_ref().is_some_and(|it| !it.is_empty())
+        };
+        if target.resource_type == ResourceType::Group && changes.iter().any(is_seal) {
+            // After a failback, the request of the other cluster's link can be late.
+            if self.image.links().holds_group(&target.name) {
+                return Err(not_now(format!(
+                    "A link of this cluster holds the group {}, which runs at its source. Take it over from there.",
+                    target.name
+                )));
+            }
+            return Ok(Vec::from_iter(self.enable_links(LEVEL)?));
+        }
         if target.resource_type != ResourceType::Topic {
             return Ok(Vec::new());
         }
         let (now, link) = (self.image.configs(target), self.link_copying(&target.name));
         let mut records = Vec::new();
-        for (key, value) in changes
+        for change @ (key, _) in changes
             .iter()
             .filter(|(key, it)| now.get(key) != it.as_ref())
         {
-            let seals = *key == SEALED_BY && value.as_ref().is_some_and(|it| !it.is_empty());
+            let seals = is_seal(change);
             match link {
                 Some(_) if *key == DISKLESS => return Err(not_now(NOT_DISKLESS)),
                 // Its link would go on to append, so the seal would promise too much.
@@ -92,20 +110,20 @@ impl Controller {
                         )
                     )));
                 }
-                _ if seals => records.extend(self.enable_links()?),
+                _ if seals => records.extend(self.enable_links(1)?),
                 _ => {}
             }
         }
         Ok(records)
     }
 
-    /// The record that keeps out nodes that know no links, unless the log has it.
-    fn enable_links(&self) -> Result<Option<MetadataRecord>, Refused> {
-        if self.image.feature_level(LINKS_VERSION) > 0 {
+    /// The record that keeps out nodes that do not know this level of links, unless the log has it.
+    fn enable_links(&self, level: i16) -> Result<Option<MetadataRecord>, Refused> {
+        if self.image.feature_level(LINKS_VERSION) >= level {
             return Ok(None);
         }
-        let checked = match supports(self.features, LINKS_VERSION, 1) {
-            true => self.check_registered_nodes(LINKS_VERSION, 1),
+        let checked = match supports(self.features, LINKS_VERSION, level) {
+            true => self.check_registered_nodes(LINKS_VERSION, level),
             false => Err("The active controller supports no version".to_owned()),
         };
         checked.map_err(|why| {
@@ -114,7 +132,7 @@ impl Controller {
         })?;
         Ok(Some(MetadataRecord::from(FeatureLevelRecord {
             name: Str::from_static(LINKS_VERSION),
-            feature_level: 1,
+            feature_level: level,
         })))
     }
 }

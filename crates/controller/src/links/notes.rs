@@ -3,20 +3,20 @@
 //! A proposal is a metadata record. One that is late, twice, or from an old leader changes nothing, and
 //! its sender learns the result from the metadata.
 
-use metadata::links::{ItemKind, ItemState, Link, LinkedTopic, Phase, Progress, quota_key};
+use metadata::links::{Discard, ItemKind, ItemState, LEVEL, Link, LinkedTopic, Phase, Progress};
 use protocol::{
-    AccessControlEntryRecord, ClientQuotaRecord, MetadataRecord, OttlaLinkItemRecord,
-    OttlaLinkedPartitionRecord, OttlaLinkedTopicRecord, OttlaNoteLinkRequest,
-    OttlaNoteLinkResponse, RemoveAccessControlEntryRecord, Str,
+    MetadataRecord, OttlaLinkItemRecord, OttlaLinkPointRecord, OttlaLinkedPartitionRecord,
+    OttlaLinkedTopicRecord, OttlaNoteLinkRequest, OttlaNoteLinkResponse, Str,
 };
-use security::acl::Acl;
-use security::quota::{Entity, Kind, Rate};
-use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use security::acl::Resource;
+use types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
 
-use super::switch;
+use super::{rights, switch};
 use crate::Controller;
 use crate::draft::Draft;
 use crate::ids::FreshIds;
+
+const NEEDS_LEVEL: &str = "a node of this cluster has an older version, so the link cannot do all its work; upgrade that node";
 
 impl Controller {
     pub(crate) fn note_link(
@@ -32,12 +32,29 @@ impl Controller {
         };
         let mut ids = self.fresh_ids();
         let mut refusals = self.follow_topics(link, &request.topics, &mut ids, draft);
+        // A link of an older version begins to use the new records when all nodes know them.
+        draft.extend(Vec::from_iter(self.enable_links(LEVEL).ok().flatten()));
         for proposal in &request.proposals {
             let record =
                 MetadataRecord::decode(proposal.record.clone()).map_err(|it| it.to_string());
+            // The proposals after a record of the link hold only if it has not failed over since.
+            if let Ok(MetadataRecord::OttlaLinkRecord(known)) = &record {
+                match known.has_failed_over == link.has_failed_over {
+                    true => continue,
+                    false => break,
+                }
+            }
             let noted = record.and_then(|record| note(link, &record, &mut ids, draft));
             refusals.extend(noted.err().map(Str::from));
         }
+        let links = draft.image().links().clone();
+        let groups = links
+            .items_of(link.id, ItemKind::Group)
+            .map(|(name, _)| name);
+        let new = groups.filter(|it| self.image.links().item(ItemKind::Group, it).is_none());
+        rights::lift_fences(Resource::Group, new, draft);
+        self.revoke_tokens(draft);
+        self.store_decoy_secret(draft);
         switch::where_ready(link.id, draft);
         OttlaNoteLinkResponse {
             refusals,
@@ -55,12 +72,24 @@ fn note(
     match record {
         MetadataRecord::OttlaLinkedTopicRecord(it) => step(link, it, draft)?,
         MetadataRecord::OttlaLinkedPartitionRecord(it) => progress(link, it, draft),
+        MetadataRecord::OttlaLinkItemRecord(it) => item(link, it, draft)?,
         // The rest follows the source.
         _ if link.has_failed_over => {}
-        MetadataRecord::OttlaLinkItemRecord(it) => group(link, it, draft),
-        MetadataRecord::AccessControlEntryRecord(it) => add_acl(link, it, ids.next(), draft)?,
-        MetadataRecord::RemoveAccessControlEntryRecord(it) => remove_acl(link, it.id, draft),
-        MetadataRecord::ClientQuotaRecord(it) => quota(link, it, draft)?,
+        MetadataRecord::AccessControlEntryRecord(it) => {
+            rights::add_acl(link, it, ids.next(), draft)?
+        }
+        MetadataRecord::RemoveAccessControlEntryRecord(it) => {
+            rights::remove_acl(link, it.id, draft)
+        }
+        MetadataRecord::ClientQuotaRecord(it) => rights::quota(link, it, draft)?,
+        _ if !draft.image().has_link_level() => return Err(NEEDS_LEVEL.to_owned()),
+        MetadataRecord::OttlaLinkPointRecord(it) => point(link, it, draft),
+        MetadataRecord::UserScramCredentialRecord(it) => {
+            rights::user(link, &it.name, record, draft)?
+        }
+        MetadataRecord::RemoveUserScramCredentialRecord(it) => {
+            rights::user(link, &it.name, record, draft)?
+        }
         other => {
             return Err(format!(
                 "a link cannot propose a record of type {}",
@@ -110,73 +139,58 @@ fn progress(link: &Link, record: &OttlaLinkedPartitionRecord, draft: &mut Draft)
         false => Some(proposed)
             .filter(|it| record.leader_epoch == partition.leader_epoch.0 && linked.accepts(it)),
     };
-    draft.extend(Vec::from_iter(new.map(|it| it.to_record(id).into())));
+    let Some(new) = new else {
+        return;
+    };
+    match new.discard.filter(|_| new.discard != old.discard) {
+        None => draft.push(new.to_record(id).into()),
+        Some(Discard { from, .. }) => {
+            if linked.topic.phase == Phase::FailingOver && draft.image().can_discard(id, from) {
+                let epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
+                let discard = Some(Discard { from, epoch });
+                switch::discard(id, &Progress { discard, ..new }, draft);
+            }
+        }
+    }
 }
 
-fn group(link: &Link, record: &OttlaLinkItemRecord, draft: &mut Draft) {
-    let new = ItemState::try_from(record.state).ok();
-    let follows = match draft.image().links().item(ItemKind::Group, &record.key) {
-        None => new == Some(ItemState::Held),
-        Some((owner, _)) if owner != link.id => false,
-        Some((_, ItemState::Held | ItemState::Wanted)) => {
+/// The point stands from the moment in which a failover begins, because the leaders cut their logs there.
+fn point(link: &Link, record: &OttlaLinkPointRecord, draft: &mut Draft) {
+    let (links, mut record) = (draft.image().links(), record.clone());
+    let is_open = |id| {
+        (links.topic(id)).is_some_and(|it| it.link == link.id && it.phase < Phase::FailingOver)
+    };
+    let is_next = record.link_id == link.id
+        && record.number == links.point(link.id).map_or(0, |it| it.number) + 1;
+    record
+        .offsets
+        .retain(|it| links.topic(it.topic_id).is_some());
+    if is_next && record.ends.iter().all(|it| is_open(it.topic_id)) {
+        draft.push(record.into());
+    }
+}
+
+fn item(link: &Link, record: &OttlaLinkItemRecord, draft: &mut Draft) -> Result<(), String> {
+    let (kind, new) = (
+        ItemKind::try_from(record.kind)?,
+        ItemState::try_from(record.state).ok(),
+    );
+    let follows = match (kind, draft.image().links().item(kind, &record.key)) {
+        (_, Some((owner, _))) if owner != link.id => false,
+        (ItemKind::GroupSeal | ItemKind::GroupAcl, _) if !draft.image().has_link_level() => {
+            return Err(NEEDS_LEVEL.to_owned());
+        }
+        (ItemKind::GroupSeal | ItemKind::GroupAcl, _) => new.is_none_or(|it| it == ItemState::Held),
+        (ItemKind::Group, Some((_, ItemState::Sealed))) => new == Some(ItemState::Moved),
+        _ if link.has_failed_over => false,
+        (ItemKind::Group, None | Some((_, ItemState::Returning))) => new == Some(ItemState::Held),
+        (ItemKind::Group, Some((_, ItemState::Held | ItemState::Wanted))) => {
             new.is_none_or(|it| it == ItemState::Sealed)
         }
-        Some((_, ItemState::Sealed)) => new == Some(ItemState::Moved),
-        Some((_, ItemState::Moved)) => false,
+        _ => false,
     };
     if follows {
-        draft.push(link.item(ItemKind::Group, &record.key, new));
-    }
-}
-
-/// An ACL that the cluster has already stays its own.
-fn add_acl(
-    link: &Link,
-    record: &AccessControlEntryRecord,
-    id: Uuid,
-    draft: &mut Draft,
-) -> Result<(), String> {
-    let acl = crate::acls::validate(&Acl::from_record(record)?.to_creation())?;
-    let acls = &draft.image().security().acls;
-    let exists = (acls.deciding(&acl.principal, acl.resource, &acl.name)).any(|it| *it == acl);
-    if !exists {
-        draft.push(acl.to_record(id).into());
-        draft.push(link.item(ItemKind::Acl, &id.to_string(), Some(ItemState::Held)));
-    }
-    Ok(())
-}
-
-fn remove_acl(link: &Link, id: Uuid, draft: &mut Draft) {
-    let key = Str::from(id.to_string());
-    if (draft.image().links().item(ItemKind::Acl, &key)).is_some_and(|(owner, _)| owner == link.id)
-    {
-        if draft.image().security().acls.has(id) {
-            draft.push(RemoveAccessControlEntryRecord { id }.into());
-        }
-        draft.push(link.item(ItemKind::Acl, &key, None));
-    }
-}
-
-/// A quota that the cluster has already stays its own.
-fn quota(link: &Link, record: &ClientQuotaRecord, draft: &mut Draft) -> Result<(), String> {
-    let entity = Entity::from_parts(
-        record
-            .entity
-            .iter()
-            .map(|it| (&it.entity_type, &it.entity_name)),
-    )?;
-    let kind = Kind::of(&entity, &record.key)?;
-    let (key, rate) = (
-        quota_key(&entity, kind),
-        Rate::new(record.value).filter(|_| !record.remove),
-    );
-    let is_free = match draft.image().links().item(ItemKind::Quota, &key) {
-        Some((owner, _)) => owner == link.id,
-        None => !(draft.image().security().quotas).contains_key(&(entity.clone(), kind)),
-    };
-    if is_free {
-        draft.push(metadata::quota_record(&entity, kind, rate));
-        draft.push(link.item(ItemKind::Quota, &key, rate.map(|_| ItemState::Held)));
+        draft.push(link.item(kind, &record.key, new));
     }
     Ok(())
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use metadata::TopicImage;
-use metadata::links::{ItemKind, ItemState, Phase};
-use types::{Uuid, mutant};
+use metadata::links::{ItemKind, ItemState, Link, Phase, Progress};
+use security::acl::Resource;
+use types::{TopicPartition, Uuid, mutant};
 
+use super::rights::lift_fences;
 use crate::draft::Draft;
 
 /// Switches the topics whose partitions are all closed. Those of one promotion switch together.
@@ -26,7 +28,7 @@ pub(super) fn where_ready(link: Uuid, draft: &mut Draft) {
     let topics = || image.topics_of_link(link.id);
     let open = topics().filter(|(topic, it)| it.phase != Phase::Copying && !is_closed(topic));
     let waiting = BTreeSet::from_iter(open.map(|(_, it)| it.attempt));
-    let mut has_copies = false;
+    let (mut has_copies, mut switched) = (false, Vec::new());
     for (topic, linked) in topics() {
         let phase = match linked.phase {
             Phase::Draining if !waiting.contains(&linked.attempt) => Phase::Promoted,
@@ -38,13 +40,53 @@ pub(super) fn where_ready(link: Uuid, draft: &mut Draft) {
         };
         draft.push(linked.in_phase(phase).to_record(topic.id).into());
         draft.push(link.item(ItemKind::Topic, &topic.name, Some(ItemState::Moved)));
+        switched.push(&topic.name);
     }
+    if link.expects_topics && !switched.is_empty() {
+        let link = Link {
+            expects_topics: false,
+            ..Link::clone(link)
+        };
+        draft.push(link.to_record().into());
+    }
+    lift_fences(Resource::Topic, switched, draft);
     if link.has_failed_over && !has_copies {
-        let groups = image.links().items_of(link.id, ItemKind::Group);
-        for (group, _) in groups.filter(|(_, state)| *state != ItemState::Moved) {
-            draft.push(link.item(ItemKind::Group, group, Some(ItemState::Moved)));
+        release_groups(link, draft);
+    }
+}
+
+/// After a failover, all groups belong here. One with offsets in the recovery point first gets those from the steward.
+fn release_groups(link: &Link, draft: &mut Draft) {
+    let links = draft.image().links().clone();
+    let settled = links
+        .point(link.id)
+        .into_iter()
+        .flat_map(|it| it.offsets.keys());
+    let settled = BTreeSet::from_iter(settled.map(|(group, _)| group));
+    for (group, state) in links.items_of(link.id, ItemKind::Group) {
+        let next = match state {
+            ItemState::Moved | ItemState::Returning => ItemState::Moved,
+            _ if settled.contains(group) && !mutant!("link-fails-over-with-older-offsets") => {
+                ItemState::Sealed
+            }
+            _ => ItemState::Moved,
+        };
+        if next != state {
+            draft.push(link.item(ItemKind::Group, group, Some(next)));
         }
     }
+}
+
+/// Stores a progress with a new order to discard records, and begins the leader epoch of that order.
+pub(super) fn discard(id: TopicPartition, progress: &Progress, draft: &mut Draft) {
+    let Some((partition, discard)) = draft.image().registration(id).zip(progress.discard) else {
+        return;
+    };
+    let mut record = partition.to_record(id.topic_id, id.partition.0);
+    record.leader_epoch = discard.epoch.0;
+    record.partition_epoch = record.partition_epoch.saturating_add(1);
+    draft.push(progress.to_record(id).into());
+    draft.push(record.into());
 }
 
 /// Ends the promotion of a topic for its partitions. What their leaders have proposed for it no longer counts.

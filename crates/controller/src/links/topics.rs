@@ -60,7 +60,9 @@ impl Controller {
         placer: &mut Placer<'_>,
     ) -> Result<Vec<MetadataRecord>, Refused> {
         let switched = self.image.links().item(ItemKind::Topic, &wanted.name);
-        if switched.is_some_and(|(owner, _)| owner == link.id) {
+        if switched.is_some_and(|(owner, _)| owner == link.id)
+            || self.image.links().is_finished(link)
+        {
             return Ok(Vec::new());
         }
         if usize::try_from(wanted.partitions).is_ok_and(|it| it > RECORDS_MAX) {
@@ -100,7 +102,9 @@ impl Controller {
             {
                 (it.first_epoch, Vec::new())
             }
-            None if wanted.adopted_id == topic.id => adopt(link, topic, wanted)?,
+            None if wanted.adopted_id == topic.id && !self.image.links().is_finished(link) => {
+                adopt(link, topic, wanted)?
+            }
             _ => return Ok(Vec::new()),
         };
         if usize::try_from(wanted.partitions).is_ok_and(|it| it > topic.partitions.len()) {
@@ -153,7 +157,7 @@ fn adopt(
     Ok((first_epoch, records))
 }
 
-fn above(source_epoch: i32) -> LeaderEpoch {
+pub(super) fn above(source_epoch: i32) -> LeaderEpoch {
     LeaderEpoch(source_epoch.clamp(0, i32::MAX / 2) + EPOCH_DISTANCE)
 }
 

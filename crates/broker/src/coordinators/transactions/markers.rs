@@ -13,7 +13,7 @@ use protocol::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use shard::{MarkerOrder, ShardMessage, WriteMarker};
 use tokio::sync::oneshot;
 use txn::{MarkersWritten, Partitions, Producer, by_topic};
-use types::{ErrorCode, sometimes};
+use types::{ErrorCode, TimestampMs, sometimes};
 
 use crate::coordinators::lanes::{Batched, COMMIT_MS, Lanes};
 use crate::coordinators::{Coordinators, Origin};
@@ -78,6 +78,7 @@ pub(crate) async fn deliver<E: Env>(
             }),
             coordinator_epoch: coordinator_epoch.0,
             transaction_version: if markers.is_bumped { 2 } else { 1 },
+            ottla_decided_at_ms: markers.decided_at.0,
         };
         sent.push(async move {
             match leader == coordinators.cluster.config.node_id {
@@ -131,6 +132,8 @@ pub(crate) async fn serve<E: Env>(
                     committed: marker.transaction_result,
                     is_bumped: marker.transaction_version >= 2,
                     coordinator_epoch: marker.coordinator_epoch,
+                    decided_at: (marker.ottla_decided_at_ms >= 0)
+                        .then_some(TimestampMs(marker.ottla_decided_at_ms)),
                     timeout_ms: COMMIT_MS,
                     reply,
                 });
