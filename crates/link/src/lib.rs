@@ -11,6 +11,8 @@
 //! | `steward` | one broker: follows topics, groups and permissions, and fences the source |
 //! | `fence` | what keeps producers and groups away from the source |
 //! | `preview` | what a new link would do |
+//! | `vet` | the permissions that a step needs at the source |
+//! | `check` | compares this cluster with the source |
 //!
 //! `docs/internals/links.md` has the invariants and their reasons.
 
@@ -19,10 +21,12 @@ mod runner;
 mod site;
 mod source;
 
+mod check;
 mod copy;
 mod fence;
 mod preview;
 mod steward;
+mod vet;
 
 use client::ClientOptions;
 

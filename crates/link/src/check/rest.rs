@@ -23,10 +23,8 @@ pub(crate) async fn compare(
 ) -> Result<Findings, String> {
     let mut findings = Findings::default();
     compare_topics(client, image, link, &mut findings).await?;
-    match schemas::objection(site).await {
-        Ok(None) => {}
-        Ok(Some(why)) => findings.block("schemas", why),
-        Err(why) => findings.block("schemas", why),
+    if let Some(why) = schemas::objection(site).await? {
+        findings.block("schemas", why);
     }
     compare_groups(site, client, image, link, &mut findings).await;
     let differences = [

@@ -176,6 +176,7 @@ impl Lane {
             .send(&request, version)?
             .answer(self.line.deadline())
             .await?;
+        self.line.wire.heard_throttle(response.throttle_time_ms);
         match ErrorCode(response.error_code) {
             // A broker that throttles this client sends nothing, and has not looked at the logs.
             ErrorCode::NONE if response.throttle_time_ms > 0 && response.responses.is_empty() => {

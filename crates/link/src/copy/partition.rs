@@ -252,7 +252,7 @@ impl Leader {
         if view.start.is_some() && is_new && !cursor.starts_at_once && cursor.skips_to.is_none() {
             let (first, _) = self.ask_ends(&view.linked, route, view.start).await?;
             cursor.starts_at_once = first == Offset(0);
-            cursor.skips_to = Some(first).filter(|_| !cursor.starts_at_once);
+            cursor.skips_to = (!cursor.starts_at_once).then_some(first);
         }
         Ok(())
     }

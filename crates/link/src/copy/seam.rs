@@ -28,7 +28,8 @@ impl Leader {
             return Seam::Absent;
         }
         let host = &self.copy.site().host;
-        let last = host.batch_at(self.copy.id, Offset(end.0 - 1)).await;
+        let last = host.read(self.copy.id, Offset(end.0 - 1), 1).await;
+        let last = last.ok().and_then(|it| BatchHeader::parse(&it).ok());
         last.map_or(Seam::Absent, |it| Seam::Open(it, epoch))
     }
 }

@@ -43,6 +43,7 @@ struct Known {
     cluster: Option<(ClientOptions, Metadata)>,
     /// Why the last request for metadata has failed.
     problem: Option<String>,
+    throttled_at: Option<Mono>,
 }
 
 /// The leader of a partition at the source.
@@ -104,6 +105,17 @@ impl Wire {
         lock(&self.known).problem.clone()
     }
 
+    /// The source has asked the link to pause for so long, because of a quota.
+    pub fn heard_throttle(&self, ms: i32) {
+        if ms > 0 {
+            lock(&self.known).throttled_at = Some(self.site.now());
+        }
+    }
+
+    pub fn is_throttled(&self) -> bool {
+        (lock(&self.known).throttled_at).is_some_and(|it| self.site.ms_since(it) < 60_000)
+    }
+
     /// A leader may have changed.
     pub fn doubt_routes(&self) {
         self.wants_metadata.notify_one();
@@ -161,15 +173,11 @@ fn leader(
     at: &client::TopicPartition,
     topic_id: Uuid,
 ) -> Result<Route, String> {
-    const REMEDY: &str =
-        "`ottla link failover` keeps the copy, and `ottla topic delete --force` gives it up";
     if metadata
         .topic(&at.topic)
         .is_some_and(|it| it.id != topic_id)
     {
-        return Err(format!(
-            "the source has deleted the topic, and has a new one with its name; {REMEDY}"
-        ));
+        return Err("the source has deleted the topic, and has a new one with its name".to_owned());
     }
     match (metadata.leader(at), metadata.topic_error(&at.topic)) {
         (Ok((broker, epoch)), _) => Ok(Route {
@@ -177,7 +185,7 @@ fn leader(
             leader_epoch: LeaderEpoch(epoch),
         }),
         (Err(_), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => {
-            Err(format!("the source has deleted the topic; {REMEDY}"))
+            Err("the source has deleted the topic".to_owned())
         }
         (Err(error), _) => Err(crate::source::failed("find the leader of the partition")(
             error,

@@ -1,29 +1,81 @@
 //! After the switch: fences a source that comes back, and finds records that only the source has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Isolation, OffsetSpec};
 use futures_util::future::BoxFuture;
-use metadata::links::{Fence, Phase, Progress};
-use protocol::MetadataRecord;
+use metadata::Image;
+use metadata::links::{Fence, ItemKind, ItemState, Link, LinkedTopic, Phase, Progress};
+use protocol::{MetadataRecord, Str};
 
-use super::{Job, Round, offsets};
-use crate::fence::{self, Fenced};
-use crate::site::some;
+use super::{Job, Round, offsets, returns};
+use crate::fence::{self, Fenced, GroupFences};
+use crate::site::{Site, some};
+use crate::source::Client;
+use crate::vet;
 
 #[derive(Default)]
-pub(super) struct Aftermath;
+pub(super) struct Aftermath {
+    /// The unfenced topics at whose source this steward has looked for a fence.
+    cleared: BTreeSet<Str>,
+}
 
 impl Job for Aftermath {
     const NAME: &'static str = "aftermath";
     const REST_MS: i64 = 3_000;
 
     fn run<'a>(&'a mut self, round: &'a mut Round<'_>) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(watch(round))
+        Box::pin(watch(round, &mut self.cleared))
+    }
+
+    fn is_woken(before: &Image, now: &Image, link: &Link) -> bool {
+        let terms = |image: &Image| {
+            let switched = image
+                .topics_of_link(link.id)
+                .filter(|(_, it)| it.phase.is_switched());
+            Vec::from_iter(switched.map(|(_, it)| it.terms))
+        };
+        before.links().get(link.id) != now.links().get(link.id) || terms(before) != terms(now)
     }
 }
 
-async fn watch(round: &mut Round<'_>) -> Result<(), String> {
+/// After a failover, the groups run here. Their members at the source must not go on when that comes back.
+async fn fence_groups(
+    site: &Site,
+    client: &mut Client,
+    image: &Image,
+    link: &Link,
+) -> Result<(), String> {
+    if !link.has_failed_over
+        || link.definition.leaves_groups_unfenced
+        || !image.has_link_level()
+        || !vet::may_alter_cluster(client).await?
+    {
+        return Ok(());
+    }
+    let fences = GroupFences::of(client).await?;
+    let groups = image.links().items_of(link.id, ItemKind::Group);
+    let groups =
+        Vec::from_iter(groups.filter_map(|(name, _)| Some((name.clone(), fences.kind(name)?))));
+    let records = Vec::from_iter(
+        groups
+            .iter()
+            .map(|(name, kind)| link.item(*kind, name, Some(ItemState::Held))),
+    );
+    let knows_them = |image: &Image| {
+        groups
+            .iter()
+            .all(|(name, kind)| image.links().has_item(link.id, *kind, name))
+    };
+    match site.store(&records, knows_them).await? {
+        true => fence::place_for_groups(client, link, &groups).await,
+        false => {
+            Err("the controller of this cluster has not stored the fences of groups".to_owned())
+        }
+    }
+}
+
+async fn watch(round: &mut Round<'_>, cleared: &mut BTreeSet<Str>) -> Result<(), String> {
     let Round {
         desk,
         source,
@@ -38,7 +90,9 @@ async fn watch(round: &mut Round<'_>) -> Result<(), String> {
     let mut topics: Vec<Fenced> = switched
         .map(|(topic, it)| (topic.name.clone(), it.clone()))
         .collect();
-    if topics.is_empty() {
+    // A failover releases the groups with its last topic. Their fences must come after that.
+    let is_half_done = link.has_failed_over && topics.len() < image.topics_of_link(link.id).count();
+    if topics.is_empty() || is_half_done {
         return Ok(());
     }
     let (site, names) = (
@@ -48,13 +102,42 @@ async fn watch(round: &mut Round<'_>) -> Result<(), String> {
     let client = source
         .open(site, link, client::Topics::Named(&names))
         .await?;
-    let (mut places, mut grown) = (BTreeMap::new(), Vec::new());
+    let (mut places, mut grown, mut records) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let to_record =
+        |(name, topic): &Fenced| Some(MetadataRecord::from(topic.to_record(image.topic(name)?.id)));
+    let unfenced = topics.iter().filter(|(name, it)| {
+        it.terms.is_unfenced && (it.fence != Fence::None || !cleared.contains(name))
+    });
+    let unfenced = Vec::from_iter(unfenced.cloned());
+    fence::lift(client, link, &unfenced).await?;
+    cleared.extend(unfenced.iter().map(|(name, _)| name.clone()));
+    let lifted = unfenced
+        .into_iter()
+        .filter(|(_, it)| it.fence != Fence::None);
+    records.extend(lifted.filter_map(|(name, it)| {
+        to_record(&(
+            name,
+            LinkedTopic {
+                fence: Fence::None,
+                ..it
+            },
+        ))
+    }));
+    if link.has_failed_over {
+        returns::lift_needless_fences(site, client, image, link).await?;
+    }
     topics.retain(|(name, linked)| {
         let original = client
             .cluster()
             .metadata()
             .topic(name)
-            .filter(|it| it.id == linked.source_id);
+            .filter(|it| it.id == linked.source_id)
+            // After `ottla link reverse`, the source copies from here, in still higher epochs.
+            .filter(|it| {
+                it.partitions
+                    .values()
+                    .all(|it| it.leader_epoch < linked.first_epoch.0)
+            });
         for index in original.into_iter().flat_map(|it| it.partitions.keys()) {
             places.insert(
                 client::TopicPartition::new(name.clone(), *index),
@@ -66,13 +149,12 @@ async fn watch(round: &mut Round<'_>) -> Result<(), String> {
             && linked.fence == Fence::None
             && !linked.terms.is_unfenced
     });
-    let mut records = Vec::new();
     if !topics.is_empty() {
         match fence::choose(client, &mut topics).await? {
             Ok(()) => {
+                fence_groups(site, client, image, link).await?;
                 fence::place(client, &topics).await?;
-                let fenced = topics.iter().filter_map(|(name, it)| Some(it.to_record(image.topic(name)?.id)));
-                records.extend(fenced.map(MetadataRecord::from));
+                records.extend(topics.iter().filter_map(to_record));
             }
             Err(_) => warnings.push("the source is back, and the link cannot fence it, for lack of ACLs or of permission; keep producers away from it".to_owned()),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Error, Repeat, TopicPartition};
+use client::{Error, OffsetSpec, Repeat, TopicPartition};
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::links::{GroupStep, ItemKind, ItemState, Link, Part};
@@ -11,9 +11,10 @@ use protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::{ListGroupsRequest, ListGroupsResponse, OffsetFetchRequest, Str};
 use types::{ErrorCode, Offset};
 
-use super::offsets::{self, Snapshot};
+use super::ends::{self, Ends};
+use super::offsets::{self, Committed, Snapshot};
 use super::survey::{apply_to_groups, survey};
-use super::{Desk, Job, Objections, Round, moves, topic_names};
+use super::{Desk, Job, Objections, Round, moves, returns, topic_names};
 use crate::site::{lock, some};
 use crate::source::{Client, failed};
 
@@ -28,17 +29,29 @@ const MOVING_MS: i64 = 100;
 pub(super) struct Groups {
     /// It waits until the copies have reached it.
     pending: Option<Snapshot>,
+    committed: Committed,
+    /// The first round of this steward.
+    began: Option<types::Mono>,
 }
 
 /// A group at the source.
-#[derive(Clone)]
-pub(super) struct SourceGroup {
+#[derive(Clone, Default)]
+pub(crate) struct SourceGroup {
     pub has_members: bool,
+    pub is_share: bool,
+    /// It has no offsets, but its work can concern the copies, as that of Connect's workers does.
+    pub is_at_work: bool,
     pub offsets: Offsets,
 }
 
+impl SourceGroup {
+    pub fn is_wanted(&self) -> bool {
+        self.is_at_work || !self.offsets.is_empty()
+    }
+}
+
 /// Each offset with the note of its consumer.
-pub(super) type Offsets = BTreeMap<TopicPartition, (Offset, Str)>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, (Offset, Str)>;
 
 impl Job for Groups {
     const NAME: &'static str = "groups";
@@ -46,6 +59,16 @@ impl Job for Groups {
 
     fn run<'a>(&'a mut self, round: &'a mut Round<'_>) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(self.follow(round))
+    }
+
+    fn is_woken(before: &Image, now: &Image, link: &Link) -> bool {
+        let hurried = |image: &Image| {
+            let groups = image.links().items_of(link.id, ItemKind::Group);
+            groups
+                .filter(|(_, it)| !matches!(it, ItemState::Held | ItemState::Moved))
+                .count()
+        };
+        before.links().get(link.id) != now.links().get(link.id) || hurried(before) < hurried(now)
     }
 }
 
@@ -60,14 +83,29 @@ impl Groups {
             rest_ms,
         } = round;
         let (site, names) = (&desk.site, topic_names(image, link));
-        if link.has_failed_over || names.is_empty() {
+        if link.has_failed_over {
+            if !moves::hand_over_all(site, image, link).await? {
+                *rest_ms = MOVING_MS;
+            }
+            return Ok(());
+        }
+        let is_idle = |kind| image.links().items_of(link.id, kind).next().is_none();
+        if names.is_empty()
+            && [ItemKind::Group, ItemKind::GroupSeal, ItemKind::GroupAcl]
+                .into_iter()
+                .all(is_idle)
+        {
             return Ok(());
         }
         let began = site.now();
         let client = source
             .open(site, link, client::Topics::Named(&names))
             .await?;
-        let starts = offsets::read_starts(client, image, link).await;
+        if returns::advance(site, client, image, link, warnings).await? {
+            *rest_ms = MOVING_MS;
+        }
+        let copied = ends::copied(client, image, link);
+        let starts = ends::list(client, &copied, OffsetSpec::Earliest).await;
         let (groups, failure) = read(client, image, link).await;
         let has_all = hold(desk, image, link, &groups, warnings).await?
             & offsets::complete(site, image, link, &groups).await
@@ -77,33 +115,48 @@ impl Groups {
             board.groups_at = has_all.then_some(began).or(board.groups_at);
             let active = groups
                 .iter()
-                .filter(|(_, it)| it.has_members && !it.offsets.is_empty());
+                .filter(|(_, it)| it.has_members && it.is_wanted());
             board.active_groups = active.map(|(name, _)| name.clone()).collect();
         }
         if self.pending.is_none() {
-            let ends = offsets::read_ends(client, image, link).await;
-            self.pending = Some(Snapshot::new(
-                began,
+            let undecided = ends::undecided(client, survey(site).await.has_open()).await;
+            self.pending = Some(Snapshot {
+                at: began,
                 starts,
-                groups.clone(),
-                ends,
-                failure.is_none(),
-            ));
+                groups: groups.clone(),
+                ends: Ends::read(site, client, &copied, undecided).await,
+                has_all_groups: failure.is_none(),
+                reached: None,
+            });
             site.pause(CATCH_UP_MS).await;
         }
         // The leaders respond first, so that the metadata know of each failover that they know of.
         let survey = survey(site).await;
         let (image, link) = site.look().await;
+        let applied_at = (lock(&desk.board).offsets_at).unwrap_or(*self.began.get_or_insert(began));
         let reached = self
             .pending
-            .take_if(|it| it.is_over(site, &image, &survey, warnings));
+            .take_if(|it| it.is_over(site, &applied_at, &image, &survey, warnings));
         if let Some(snapshot) = reached
-            && snapshot.apply(site, &image, &link, &survey, warnings).await
+            && snapshot
+                .apply(
+                    site,
+                    (&image, &link),
+                    &survey,
+                    &mut self.committed,
+                    warnings,
+                )
+                .await
         {
             lock(&desk.board).offsets_at = Some(snapshot.at);
         }
         if lock(&desk.board).offsets_at != Some(began) {
             offsets::begin(site, &image, &link, &survey, &groups).await;
+            for (name, group) in &groups {
+                if let Some(known) = self.committed.get_mut(name) {
+                    known.extend(group.offsets.keys().cloned());
+                }
+            }
         }
         let listed = moves::Listed {
             groups: &groups,
@@ -125,10 +178,13 @@ async fn hold(
     warnings: &mut Vec<String>,
 ) -> Result<bool, String> {
     let (site, mut new, mut taken) = (&desk.site, Vec::new(), BTreeMap::<_, Vec<_>>::new());
-    for (name, _) in groups.iter().filter(|(_, it)| !it.offsets.is_empty()) {
+    let is_finished = image.links().is_finished(link);
+    for (name, group) in groups.iter().filter(|(_, it)| it.is_wanted()) {
         match image.links().item(ItemKind::Group, name) {
-            None => new.push((name.clone(), Vec::new())),
-            Some((owner, _)) if owner != link.id => {
+            None if is_finished => {}
+            None => new.push((name.clone(), false, Vec::new())),
+            // Another link may have it, if it reads none of this link's topics.
+            Some((owner, _)) if owner != link.id && !group.offsets.is_empty() => {
                 let other = image.links().get(owner).map(|it| &it.name);
                 taken.entry(other).or_default().push(name.clone());
             }
@@ -137,7 +193,7 @@ async fn hold(
     }
     let results = apply_to_groups(site, GroupStep::CheckUnused, new.clone()).await;
     let (mut records, mut has_all) = (Vec::new(), true);
-    for ((name, _), result) in new.into_iter().zip(results) {
+    for ((name, ..), result) in new.into_iter().zip(results) {
         match result {
             ErrorCode::NONE => {
                 records.push(link.item(ItemKind::Group, &name, Some(ItemState::Held)))
@@ -158,8 +214,9 @@ async fn hold(
         };
         warnings.push(why(some(names)));
         for name in names {
-            for at in groups[name].offsets.keys() {
-                (objections.entry(at.topic.clone())).or_insert_with(|| why(some([name])));
+            let topics = groups[name].offsets.keys().map(|it| it.topic.clone());
+            for topic in topics.chain(groups[name].is_at_work.then(Str::new)) {
+                objections.entry(topic).or_insert_with(|| why(some([name])));
             }
         }
     }
@@ -189,7 +246,7 @@ pub(crate) async fn list(client: &mut Client) -> (Vec<(i32, Vec<ListedGroup>)>, 
 }
 
 /// The groups that the link wants, with their offsets in its topics, and why some are missing.
-async fn read(
+pub(crate) async fn read(
     client: &mut Client,
     image: &Image,
     link: &Link,
@@ -211,9 +268,26 @@ async fn read(
                 .item(ItemKind::Group, name)
                 .is_some_and(|(it, _)| it == link.id)
         };
-        listed.retain(|it| {
-            it.group_type != "share" && (selection.has(&it.group_id) || is_item(&it.group_id))
-        });
+        listed.retain(|it| selection.has(&it.group_id) || is_item(&it.group_id));
+        for listed in Vec::from_iter(listed.extract_if(.., |it| it.group_type == "share")) {
+            match share_starts(client, &listed.group_id).await {
+                Ok(offsets) => {
+                    let group = SourceGroup {
+                        has_members: has_members(&listed),
+                        is_share: true,
+                        offsets,
+                        ..Default::default()
+                    };
+                    groups.insert(listed.group_id.detached(), group);
+                }
+                Err(error) => {
+                    failure = Some(failed(&format!(
+                        "describe the share group {}",
+                        listed.group_id
+                    ))(error))
+                }
+            }
+        }
         for listed in listed.chunks(GROUPS_MAX) {
             let found = read_offsets(client, node, listed, &mut failure).await;
             match found {
@@ -225,7 +299,32 @@ async fn read(
     for group in groups.values_mut() {
         offsets::keep_linked(&mut group.offsets, client.cluster().metadata(), image, link);
     }
+    // A consumer that has committed nothing yet can still have partitions of the copies.
+    let unsure = groups
+        .iter()
+        .filter(|(_, it)| it.has_members && !it.is_wanted());
+    let unsure = Vec::from_iter(unsure.map(|(name, _)| name.clone()));
+    for (name, described) in client.describe_groups(&unsure).await {
+        let members = described.map(|it| it.members).unwrap_or_default();
+        let is_linked = |at: &TopicPartition| {
+            offsets::find(image, at).is_some_and(|(_, it)| it.topic.link == link.id)
+        };
+        if let Some(group) = groups.get_mut(&name) {
+            group.is_at_work = members.iter().flat_map(|it| &it.assignment).any(is_linked);
+        }
+    }
     (groups, failure)
+}
+
+fn has_members(group: &ListedGroup) -> bool {
+    !matches!(&*group.group_state, "Empty" | "Dead")
+}
+
+pub(super) async fn share_starts(client: &mut Client, group: &Str) -> client::Result<Offsets> {
+    let offsets = client.share_offsets(group).await?.into_iter();
+    Ok(offsets
+        .filter_map(|(at, it)| Some((at, (it.start?, Str::new()))))
+        .collect())
 }
 
 async fn read_offsets(
@@ -276,15 +375,18 @@ async fn read_offsets(
                 );
             }
         }
-        let state = listed
-            .iter()
-            .find(|it| it.group_id == group.group_id)
-            .map(|it| &*it.group_state);
-        let has_members = !matches!(state, Some("Empty" | "Dead"));
+        let Some(listed) = listed.iter().find(|it| it.group_id == group.group_id) else {
+            continue;
+        };
+        let has_members = has_members(listed);
+        let is_at_work =
+            has_members && !matches!(&*listed.protocol_type, "" | "consumer" | "streams");
         groups.push((
             group.group_id.detached(),
             SourceGroup {
                 has_members,
+                is_share: false,
+                is_at_work,
                 offsets,
             },
         ));

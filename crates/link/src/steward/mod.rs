@@ -5,28 +5,38 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `topics` | creates the copies, and follows their partitions and settings |
-//! | `rights` | follows ACLs and quotas |
+//! | `rights`, `acls`, `users` | follows quotas, ACLs and users |
 //! | `groups`, `offsets`, `moves` | holds groups, follows their offsets, and moves them here |
+//! | `returns` | gives groups back to the source |
+//! | `points` | advances the recovery point |
 //! | `promotion` | checks, fences the source, and cancels |
 //! | `aftermath` | fences a source that comes back, and finds records that only it has |
+//! | `checks` | looks regularly for what stands in the way of a switch |
+//! | `ends` | where the logs of the source end, and whether the copies have got there |
 //! | `survey` | asks the brokers of this cluster |
 
+pub(crate) mod acls;
 pub(crate) mod groups;
+pub(crate) mod offsets;
 pub(crate) mod rights;
+pub(crate) mod survey;
 pub(crate) mod topics;
+pub(crate) mod users;
 
 mod aftermath;
+mod checks;
+mod ends;
 mod moves;
-mod offsets;
+mod points;
 mod promotion;
-mod survey;
+mod returns;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::Link;
+use metadata::links::{Fence, ItemKind, ItemState, Link};
 use protocol::Str;
 use protocol::ottla_describe_links_response::LinkReport;
 use types::Mono;
@@ -52,7 +62,7 @@ struct Desk {
     board: Arc<Mutex<Board>>,
 }
 
-/// Why some topics should not be promoted. `--force` overrules that.
+/// Why some topics should not be switched. The empty name stands for all. `--force` overrules that.
 type Objections = BTreeMap<Str, String>;
 
 #[derive(Default)]
@@ -63,7 +73,11 @@ struct Board {
     offsets_at: Option<Mono>,
     /// When the last round began that has held all groups of the source.
     groups_at: Option<Mono>,
+    /// The same for the permissions.
+    rights_at: Option<Mono>,
     active_groups: Vec<Str>,
+    /// What the last check has found in the way of a switch, and when.
+    blockers: Option<(Vec<Str>, Mono)>,
 }
 
 /// One round of a job.
@@ -100,6 +114,8 @@ impl Steward {
             desk.start::<topics::Topics>(),
             desk.start::<rights::Rights>(),
             desk.start::<groups::Groups>(),
+            desk.start::<points::Points>(),
+            desk.start::<checks::Checks>(),
             desk.start::<promotion::Promotions>(),
             desk.start::<aftermath::Aftermath>(),
         ];
@@ -115,6 +131,13 @@ impl Steward {
         report.offsets_age_ms = board
             .offsets_at
             .map_or(-1, |it| self.desk.site.ms_since(it));
+        let objections = board.objections.values().flatten();
+        report.objections = objections
+            .map(|(topic, why)| format!("{topic} {why}").into())
+            .collect();
+        if let Some((blockers, at)) = &board.blockers {
+            (report.blockers, report.checked_ms) = (blockers.clone(), self.desk.site.ms_since(*at));
+        }
         report.active_groups = board.active_groups.clone();
     }
 }
@@ -146,7 +169,7 @@ impl Desk {
             } = round;
             if let Some(why) = failure {
                 source.change_broker();
-                warnings.insert(0, why);
+                warnings.splice(..0, (!is_done(&image, &link)).then_some(why));
             } else if rest_ms == J::REST_MS {
                 rest_ms = rest_ms.max(REST_MS_MAX.min(REST_FACTOR * site.ms_since(began)));
             }
@@ -169,6 +192,17 @@ impl Desk {
         }
         board.warnings.insert(job, warnings);
     }
+}
+
+/// Whether the link needs nothing more of its source, which may be shut down for good.
+fn is_done(image: &Image, link: &Link) -> bool {
+    let links = image.links();
+    let mut topics = image.topics_of_link(link.id);
+    links.is_finished(link)
+        && topics.all(|(_, it)| {
+            it.phase.is_switched() && it.terms.is_unfenced == (it.fence == Fence::None)
+        })
+        && (links.items_of(link.id, ItemKind::Group)).all(|(_, it)| it == ItemState::Moved)
 }
 
 /// The names of the link's topics.

@@ -5,27 +5,26 @@
 //! Sealed --- the last stable offsets are committed here ---> Moved
 //! ```
 //!
-//! A member that comes back at the source meets a fence, if the source can have one.
+//! A member that comes back at the source meets a fence, if the source can have one. The metadata name
+//! that fence before the source has it, so the link can always lift it.
 
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use metadata::links::{GroupStep, ItemKind, ItemState, Link};
+use metadata::links::{GroupStep, ItemKind, ItemState, Link, LinkedTopic, Phase};
 use protocol::Str;
-use security::acl::{Acl, Resource};
+use protocol::ottla_apply_link_request::AppliedOffset;
 use types::{ErrorCode, mutant};
 
-use super::groups::{Offsets, SourceGroup};
+use super::groups::{Offsets, SourceGroup, share_starts};
 use super::offsets;
 use super::survey::{Survey, apply_to_groups};
-use crate::fence;
+use crate::fence::{self, FencedGroup, GroupFences};
 use crate::site::{Site, some};
 use crate::source::{Client, failed};
 
 /// The most groups that one round forgets.
 const FORGOTTEN_MAX: usize = 100;
-/// How long this broker may take to learn of a step.
-const STEP_MS: i64 = 1_000;
 
 /// The groups at the source.
 pub(super) struct Listed<'a> {
@@ -42,14 +41,19 @@ pub(super) async fn advance(
     warnings: &mut Vec<String>,
 ) -> Result<bool, String> {
     let (image, link) = site.look().await;
+    if link.has_failed_over {
+        return Ok(true);
+    }
     let (mut ended, mut gone, mut twice) = (Vec::new(), Vec::new(), Vec::new());
     for (name, state) in image.links().items_of(link.id, ItemKind::Group) {
         let group = listed.groups.get(name);
         let has_members = group.map_or(!listed.is_whole, |it| it.has_members);
         let is_awaited = survey.waiting_groups.contains(name) && may_move(&image, &link, group);
+        let is_rehearsed = is_rehearsed(&image, &link, group);
         match state {
-            ItemState::Moved if has_members && group.is_some() => twice.push(name),
-            ItemState::Moved | ItemState::Sealed => {}
+            ItemState::Moved if has_members && group.is_some() && !is_rehearsed => twice.push(name),
+            ItemState::Moved | ItemState::Sealed | ItemState::Returning => {}
+            _ if is_rehearsed && survey.waiting_groups.contains(name) => ended.push(name),
             _ if has_members && !mutant!("link-moves-a-group-that-still-runs") => {}
             _ if is_awaited || state == ItemState::Wanted => ended.push(name),
             _ if group.is_none() && gone.len() < FORGOTTEN_MAX => gone.push(name),
@@ -63,16 +67,22 @@ pub(super) async fn advance(
         ));
     }
     if !ended.is_empty() {
-        fence_groups(client, &ended).await?;
-        let sealed = ended
-            .iter()
-            .map(|it| link.item(ItemKind::Group, it, Some(ItemState::Sealed)));
-        site.propose(&Vec::from_iter(sealed)).await?;
+        let (fences, mut records) = (GroupFences::of(client).await?, Vec::new());
+        for name in &ended {
+            let is_unfenced = link.definition.leaves_groups_unfenced
+                || topics_of(&image, &link, listed.groups.get(*name))
+                    .any(|it| it.terms.is_unfenced && it.phase.is_switched());
+            let kind = fences
+                .kind(name)
+                .filter(|_| !is_unfenced || mutant!("link-fences-in-a-rehearsal"));
+            records.extend(kind.map(|it| link.item(it, name, Some(ItemState::Held))));
+            records.push(link.item(ItemKind::Group, name, Some(ItemState::Sealed)));
+        }
         let is_sealed = |image: &Image| {
             (image.links().item(ItemKind::Group, ended[0]))
                 .is_none_or(|(_, it)| it >= ItemState::Sealed)
         };
-        site.await_image(STEP_MS, is_sealed).await;
+        site.store(&records, is_sealed).await?;
     }
     let (image, mut is_moving) = (site.host.image(), false);
     let groups = image.links().items_of(link.id, ItemKind::Group);
@@ -81,7 +91,22 @@ pub(super) async fn advance(
             .filter(|(_, it)| *it == ItemState::Sealed)
             .map(|(name, _)| name),
     ) {
-        match finish(site, client, &link, name).await {
+        let group = listed.groups.get(name);
+        let moved =
+            match is_rehearsed(&image, &link, group) && fence_of(&image, &link, name).is_none() {
+                true => hand_over(site, &image, &link, name).await,
+                false => {
+                    finish(
+                        site,
+                        client,
+                        &link,
+                        name,
+                        group.is_some_and(|it| it.is_share),
+                    )
+                    .await
+                }
+            };
+        match moved {
             Ok(is_moved) => is_moving |= !is_moved,
             Err(why) => warnings.push(why),
         }
@@ -92,36 +117,122 @@ pub(super) async fn advance(
     Ok(is_moving)
 }
 
-/// Without forwarding, a consumer that starts here too early must not end its group at the source.
-fn may_move(image: &Image, link: &Link, group: Option<&SourceGroup>) -> bool {
-    let mut partitions = group.into_iter().flat_map(|it| it.offsets.keys());
-    link.definition.forwards
-        || partitions
-            .all(|at| offsets::find(image, at).is_none_or(|(_, it)| it.topic.phase.is_switched()))
+/// The topics that a group reads. One without offsets can work with any of the link's topics.
+fn topics_of<'a>(
+    image: &'a Image,
+    link: &'a Link,
+    group: Option<&'a SourceGroup>,
+) -> impl Iterator<Item = &'a LinkedTopic> {
+    let offsets = group.map(|it| &it.offsets).filter(|it| !it.is_empty());
+    let read = offsets
+        .into_iter()
+        .flat_map(|it| it.keys())
+        .filter_map(|at| offsets::find(image, at));
+    let all = offsets
+        .is_none()
+        .then(|| image.topics_of_link(link.id))
+        .into_iter()
+        .flatten();
+    let topics = read.map(|(_, it)| &*it.topic).chain(all.map(|(_, it)| it));
+    topics.filter(|it| !it.is_gone)
 }
 
-/// A group without ACLs gets no fence, because that would end `allow.everyone.if.no.acl.found` for the link, too.
-async fn fence_groups(client: &mut Client, groups: &[&Str]) -> Result<(), String> {
-    let acls = fence::list_acls(client).await?.unwrap_or_default();
-    let guarded = groups
-        .iter()
-        .filter(|it| fence::has_acl(&acls, Resource::Group, it));
-    let fences: Vec<Acl> = guarded.map(|it| fence::of_group(it)).collect();
-    match fences.is_empty() {
-        true => Ok(()),
-        false => (client.create_acls(&fences).await)
-            .map_err(failed("create the ACL that fences a group")),
+/// A group that takes part in a rehearsal runs in both clusters.
+fn is_rehearsed(image: &Image, link: &Link, group: Option<&SourceGroup>) -> bool {
+    topics_of(image, link, group).any(|it| it.phase == Phase::FailedOver && it.terms.is_unfenced)
+}
+
+/// Without forwarding, a consumer that starts here too early must not end its group at the source.
+fn may_move(image: &Image, link: &Link, group: Option<&SourceGroup>) -> bool {
+    let mut switches = topics_of(image, link, group).map(|it| it.phase.is_switched());
+    link.definition.forwards
+        || match group.is_some_and(|it| !it.offsets.is_empty()) {
+            true => switches.all(|it| it),
+            false => switches.any(|it| it),
+        }
+}
+
+/// The fence that a group has at the source, or is about to get.
+pub(super) fn fence_of(image: &Image, link: &Link, group: &Str) -> Option<FencedGroup> {
+    let mut kinds = [ItemKind::GroupSeal, ItemKind::GroupAcl].into_iter();
+    let kind = kinds.find(|it| image.links().has_item(link.id, *it, group))?;
+    Some((group.clone(), kind))
+}
+
+/// Returns whether no group waits for its offsets after a failover.
+pub(super) async fn hand_over_all(site: &Site, image: &Image, link: &Link) -> Result<bool, String> {
+    let (groups, mut has_all) = (image.links().items_of(link.id, ItemKind::Group), true);
+    for name in Vec::from_iter(
+        groups
+            .filter(|(_, it)| *it == ItemState::Sealed)
+            .map(|(name, _)| name),
+    ) {
+        has_all &= hand_over(site, image, link, name).await?;
     }
+    Ok(has_all)
+}
+
+/// Gives a group the offsets that its transactions have committed up to the recovery point. Returns whether it has moved.
+async fn hand_over(site: &Site, image: &Image, link: &Link, name: &Str) -> Result<bool, String> {
+    let settled = image
+        .links()
+        .point(link.id)
+        .into_iter()
+        .flat_map(|it| it.offsets_of(name));
+    let offsets = Vec::from_iter(settled.map(|(id, (offset, metadata))| AppliedOffset {
+        topic_id: id.topic_id,
+        partition: id.partition.0,
+        offset: offset.0,
+        metadata: metadata.clone(),
+    }));
+    tracing::debug!(group = %name, ?offsets, "the offsets of a group at the recovery point");
+    release(site, link, name, false, offsets).await
+}
+
+/// Commits the last offsets of a group, and lets its members in. Returns whether that has worked.
+async fn release(
+    site: &Site,
+    link: &Link,
+    name: &Str,
+    is_share: bool,
+    offsets: Vec<AppliedOffset>,
+) -> Result<bool, String> {
+    if !offsets.is_empty()
+        && apply_to_groups(
+            site,
+            GroupStep::Finish,
+            vec![(name.clone(), is_share, offsets)],
+        )
+        .await
+            != [ErrorCode::NONE]
+    {
+        return Ok(false);
+    }
+    // A failover since these offsets were chosen can have discarded the results before them.
+    let moved = link.item(ItemKind::Group, name, Some(ItemState::Moved));
+    site.propose(&[link.to_record().into(), moved]).await?;
+    tracing::info!(event = "link_group_moved", link = %link.name, group = %name, "a group has moved to this cluster");
+    Ok(true)
 }
 
 /// Returns whether the group has moved.
-async fn finish(site: &Site, client: &mut Client, link: &Link, name: &Str) -> Result<bool, String> {
+async fn finish(
+    site: &Site,
+    client: &mut Client,
+    link: &Link,
+    name: &Str,
+    is_share: bool,
+) -> Result<bool, String> {
+    let fence = Vec::from_iter(fence_of(&site.host.image(), link, name));
+    fence::place_for_groups(client, link, &fence).await?;
     // A member can have joined just before the fence.
     let described = client
         .describe_groups(std::slice::from_ref(name))
         .await
         .pop();
-    match described.map(|(_, it)| it).transpose() {
+    let described = described.map(|(_, it)| it).transpose();
+    let is_share = is_share || matches!(&described, Ok(Some(it)) if it.group_type == "share");
+    match described {
         Ok(Some(it))
             if !it.members.is_empty() && !mutant!("link-moves-a-group-that-still-runs") =>
         {
@@ -134,23 +245,17 @@ async fn finish(site: &Site, client: &mut Client, link: &Link, name: &Str) -> Re
         }
         _ => {}
     }
-    let (mut last, image) = (stable_offsets(client, name).await?, site.host.image());
+    let mut last = match is_share {
+        true => (share_starts(client, name).await)
+            .map_err(failed(&format!("describe the share group {name}")))?,
+        false => stable_offsets(client, name).await?,
+    };
+    let image = site.host.image();
     offsets::keep_linked(&mut last, client.cluster().metadata(), &image, link);
     // A consumer that is ahead of a copy waits for it.
-    let group = (
-        name.clone(),
-        offsets::to_apply(&image, &last, |_, _| i64::MAX),
-    );
+    let applied = offsets::to_apply(&image, &last, |_, _| i64::MAX);
     tracing::debug!(group = %name, offsets = ?last, "the last offsets of a group");
-    let has_all = group.1.len() == last.len();
-    if !has_all || apply_to_groups(site, GroupStep::Finish, vec![group]).await != [ErrorCode::NONE]
-    {
-        return Ok(false);
-    }
-    site.propose(&[link.item(ItemKind::Group, name, Some(ItemState::Moved))])
-        .await?;
-    tracing::info!(event = "link_group_moved", link = %link.name, group = %name, "a group has moved to this cluster");
-    Ok(true)
+    Ok(applied.len() == last.len() && release(site, link, name, is_share, applied).await?)
 }
 
 /// It waits for the transactions that have offsets of the group.
@@ -171,8 +276,19 @@ async fn stable_offsets(client: &mut Client, name: &Str) -> Result<Offsets, Stri
 
 /// A list also lacks the groups whose coordinator has no leader. So only that coordinator can say that one is gone.
 async fn forget(site: &Site, client: &mut Client, link: &Link, name: &Str) -> Result<(), String> {
-    if stable_offsets(client, name).await?.is_empty()
-        && apply_to_groups(site, GroupStep::Forget, vec![(name.clone(), Vec::new())]).await
+    let described = client.describe_groups(std::slice::from_ref(name)).await;
+    let is_gone = described.into_iter().all(|(_, it)| match it {
+        Ok(group) => group.state == "Dead",
+        Err(error) => error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND),
+    });
+    if is_gone
+        && stable_offsets(client, name).await?.is_empty()
+        && apply_to_groups(
+            site,
+            GroupStep::Forget,
+            vec![(name.clone(), false, Vec::new())],
+        )
+        .await
             == [ErrorCode::NONE]
     {
         site.propose(&[link.item(ItemKind::Group, name, None)])

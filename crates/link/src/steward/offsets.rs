@@ -4,69 +4,36 @@
 //! counts here only when all copies have what their sources had after it was read. Then a failover makes a
 //! group repeat work, and never skip any. A log start can say the same, because Kafka Streams deletes what it has read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Isolation, Metadata, OffsetSpec};
+use client::Metadata;
 use metadata::Image;
 use metadata::links::{GroupStep, ItemKind, Link, Linked};
 use protocol::Str;
 use protocol::ottla_apply_link_request::AppliedOffset;
 use types::{ErrorCode, Mono, Offset, TopicPartition, mutant};
 
+use super::ends::{Ends, Found};
 use super::groups::{Offsets, SourceGroup};
-use super::survey::{Survey, apply_to_groups, apply_to_partitions};
+use super::survey::{Survey, apply_to_groups, apply_to_partitions, describe_groups};
 use crate::site::{Site, some};
-use crate::source::Client;
 
-/// How long the leaders at the source may take.
-const LIST_MS: i64 = 2_000;
 /// Offsets that have waited so long for a copy get a warning.
 const LATE_MS: i64 = 60_000;
-
-/// `None` if the leader at the source has not responded.
-type Found = BTreeMap<client::TopicPartition, Option<Offset>>;
 
 /// What the source had, read in this order.
 pub(super) struct Snapshot {
     pub at: Mono,
-    starts: Found,
-    groups: BTreeMap<Str, SourceGroup>,
-    ends: Found,
-    has_all_groups: bool,
+    pub starts: Found,
+    pub groups: BTreeMap<Str, SourceGroup>,
+    pub ends: Ends,
+    pub has_all_groups: bool,
+    /// Where the copies ended when they had reached `ends`. The recovery point must pass these offsets.
+    pub reached: Option<BTreeMap<TopicPartition, i64>>,
 }
 
-pub(super) async fn read_starts(client: &mut Client, image: &Image, link: &Link) -> Found {
-    list(client, image, link, OffsetSpec::Earliest).await
-}
-
-pub(super) async fn read_ends(client: &mut Client, image: &Image, link: &Link) -> Found {
-    list(client, image, link, OffsetSpec::Latest).await
-}
-
-/// An offset of each partition that is still copied, or is going to be.
-async fn list(client: &mut Client, image: &Image, link: &Link, spec: OffsetSpec) -> Found {
-    let (cluster, mut places) = (client.cluster(), BTreeMap::new());
-    for (copy, linked) in image
-        .topics_of_link(link.id)
-        .filter(|(_, it)| !it.phase.is_switched())
-    {
-        let original = cluster
-            .metadata()
-            .topic(&copy.name)
-            .filter(|it| it.id == linked.source_id);
-        let indexes = original.into_iter().flat_map(|it| it.partitions.keys());
-        places
-            .extend(indexes.map(|it| (client::TopicPartition::new(copy.name.clone(), *it), spec)));
-    }
-    let deadline = cluster.now().after_ms(LIST_MS);
-    let found = cluster
-        .list_offsets(places, Isolation::ReadUncommitted, deadline)
-        .await;
-    found
-        .into_iter()
-        .map(|(at, it)| (at, it.ok().and_then(|it| it.offset)))
-        .collect()
-}
+/// The partitions in which each held group has an offset here.
+pub(super) type Committed = BTreeMap<Str, BTreeSet<client::TopicPartition>>;
 
 /// Removes the offsets of other topics, also of those that have only the name of a copy.
 pub(super) fn keep_linked(offsets: &mut Offsets, source: &Metadata, image: &Image, link: &Link) {
@@ -79,7 +46,7 @@ pub(super) fn keep_linked(offsets: &mut Offsets, source: &Metadata, image: &Imag
     });
 }
 
-pub(super) fn find<'a>(
+pub(crate) fn find<'a>(
     image: &'a Image,
     at: &client::TopicPartition,
 ) -> Option<(TopicPartition, &'a Linked)> {
@@ -130,10 +97,14 @@ async fn apply(
     let groups = groups
         .iter()
         .filter(|(name, it)| !it.offsets.is_empty() && takes_it(name));
-    let groups = Vec::from_iter(
-        groups.map(|(name, it)| (name.clone(), to_apply(image, &it.offsets, &limit))),
-    );
-    let names = Vec::from_iter(groups.iter().map(|(name, _)| name.clone()));
+    let groups = Vec::from_iter(groups.map(|(name, it)| {
+        (
+            name.clone(),
+            it.is_share,
+            to_apply(image, &it.offsets, &limit),
+        )
+    }));
+    let names = Vec::from_iter(groups.iter().map(|it| it.0.clone()));
     let results = names
         .into_iter()
         .zip(apply_to_groups(site, step, groups).await);
@@ -181,90 +152,98 @@ pub(super) async fn complete(
 }
 
 impl Snapshot {
-    pub fn new(
-        at: Mono,
-        starts: Found,
-        groups: BTreeMap<Str, SourceGroup>,
-        ends: Found,
-        has_all_groups: bool,
-    ) -> Snapshot {
-        Snapshot {
-            at,
-            starts,
-            groups,
-            ends,
-            has_all_groups,
-        }
-    }
-
-    /// The partitions that are still expected to reach their ends. One that has stopped would freeze all groups.
-    fn awaited<'a>(
-        &'a self,
-        image: &'a Image,
-    ) -> impl Iterator<Item = (&'a client::TopicPartition, Option<Offset>)> {
-        let is_awaited = |at: &client::TopicPartition| match find(image, at) {
-            Some((_, it)) => it.progress.stopped.is_empty() && !it.topic.phase.is_switched(),
-            None => image.topic(&at.topic).is_some(),
-        };
-        self.ends
-            .iter()
-            .filter(move |(at, _)| is_awaited(at))
-            .map(|(at, end)| (at, *end))
-    }
-
     /// Whether the copies have reached it, or never can.
     pub fn is_over(
-        &self,
+        &mut self,
         site: &Site,
+        applied_at: &Mono,
         image: &Image,
         survey: &Survey,
         warnings: &mut Vec<String>,
     ) -> bool {
-        let late = Vec::from_iter(self.unreached(image, survey));
-        if site.ms_since(self.at) > LATE_MS && !late.is_empty() && !self.groups.is_empty() {
-            warnings.push(format!("the offsets of groups wait until {} has caught up, and has no older transaction open", some(&late)));
+        let late = Vec::from_iter(self.ends.unreached(image, survey));
+        let is_hasty = mutant!("link-applies-offsets-before-the-results");
+        if self.reached.is_none() && (late.is_empty() || is_hasty) {
+            self.reached = Some(
+                survey
+                    .partitions
+                    .iter()
+                    .map(|(id, it)| (*id, it.end))
+                    .collect(),
+            );
         }
-        // A source that has lost records, or a topic, never sends what this snapshot waits for.
-        let is_lost = |at: &&client::TopicPartition| {
-            let report = find(image, at).and_then(|(id, _)| survey.partitions.get(&id));
-            let has_less = |end: Offset| {
-                report.is_some_and(|it| {
-                    (0..end.0).contains(&it.source_end) && site.ms_since(self.at) > LIST_MS
-                })
-            };
-            self.ends[*at].is_none_or(has_less) || report.is_some_and(|it| !it.problem.is_empty())
-        };
-        late.is_empty() || late.iter().any(is_lost)
+        if self.reached.is_some() {
+            return is_hasty || self.is_settled(image, survey);
+        }
+        if site.ms_since(*applied_at) > LATE_MS && !self.groups.is_empty() {
+            warnings.push(format!(
+                "the offsets of groups wait until {} has caught up; if a transaction stays open there, the link's user needs Describe on its transactional id, to go on beside it",
+                some(&late)
+            ));
+        }
+        self.ends.is_futile(site, image, survey)
     }
 
-    fn unreached<'a>(
-        &'a self,
-        image: &'a Image,
-        survey: &'a Survey,
-    ) -> impl Iterator<Item = &'a client::TopicPartition> {
-        let unreached = self.awaited(image).filter(|(at, end)| {
-            let report = find(image, at).and_then(|(id, _)| survey.partitions.get(&id));
-            report
-                .zip(*end)
-                .is_none_or(|(report, end)| report.stable_end < end.0)
-        });
-        unreached
-            .map(|(at, _)| at)
-            .filter(|_| !mutant!("link-applies-offsets-before-the-results"))
+    /// Whether no failover can discard the results.
+    fn is_settled(&self, image: &Image, survey: &Survey) -> bool {
+        self.reached.iter().flatten().all(|(id, end)| {
+            let settled = image.settled_end(*id).map(|it| it.0);
+            !(image.registration(*id).and_then(|it| it.copy())).is_some_and(Ends::awaits)
+                || settled >= Some(*end)
+                || (survey.partitions.get(id))
+                    .is_some_and(|it| it.end >= 0 && it.last_commit < settled.unwrap_or(0))
+        })
+    }
+
+    /// The groups, with -1 for each offset that the source has deleted.
+    async fn with_deletions(
+        &self,
+        site: &Site,
+        image: &Image,
+        committed: &mut Committed,
+    ) -> BTreeMap<Str, SourceGroup> {
+        committed
+            .retain(|name, _| self.groups.contains_key(name) && image.links().holds_group(name));
+        let unknown = self
+            .groups
+            .keys()
+            .filter(|it| image.links().holds_group(it) && !committed.contains_key(*it));
+        let unknown = Vec::from_iter(unknown.cloned());
+        let described = describe_groups(site, &unknown).await.into_iter();
+        committed.extend(described.map(|(name, it)| (name, it.offsets.into_keys().collect())));
+        let mut groups = self.groups.clone();
+        for (name, group) in &mut groups {
+            let Some(known) = committed.get_mut(name) else {
+                continue;
+            };
+            let present = BTreeSet::from_iter(group.offsets.keys().cloned());
+            // The deletion of a topic takes its offsets along, but the copy keeps them.
+            let is_copied = |at: &&client::TopicPartition| {
+                self.ends.offsets.get(*at).is_some_and(Option::is_some)
+            };
+            let deleted = known.difference(&present).filter(is_copied);
+            group
+                .offsets
+                .extend(deleted.map(|at| (at.clone(), (Offset(-1), Str::new()))));
+            *known = present;
+        }
+        groups
     }
 
     /// Returns whether all groups have their offsets.
     pub async fn apply(
         &self,
         site: &Site,
-        image: &Image,
-        link: &Link,
+        (image, link): (&Image, &Link),
         survey: &Survey,
+        committed: &mut Committed,
         warnings: &mut Vec<String>,
     ) -> bool {
-        if link.has_failed_over || self.unreached(image, survey).next().is_some() {
+        if link.has_failed_over || self.reached.is_none() {
             return false;
         }
+        let groups = self.with_deletions(site, image, committed).await;
+        tracing::debug!(offsets = ?Vec::from_iter(groups.iter().map(|(name, it)| (name, &it.offsets))), "groups follow their source");
         let limit = |id, linked: &Linked| match linked.progress.stopped.is_empty()
             || linked.topic.phase.is_switched()
         {
@@ -274,7 +253,10 @@ impl Snapshot {
                 .get(&id)
                 .map_or(0, |it| it.stable_end.max(0)),
         };
-        let refused = apply(site, (image, link), GroupStep::Follow, &self.groups, limit).await;
+        let refused = apply(site, (image, link), GroupStep::Follow, &groups, limit).await;
+        refused
+            .iter()
+            .for_each(|(name, _)| drop(committed.remove(name)));
         let lasting = refused
             .iter()
             .filter(|(_, it)| !it.is_retriable() && *it != ErrorCode::INVALID_UPDATE_VERSION);

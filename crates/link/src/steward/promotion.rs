@@ -7,16 +7,19 @@ use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::{Link, LinkedTopic, Part, Phase};
+use metadata::links::{ItemKind, Link, LinkedTopic, Part, Phase};
 use protocol::ottla_describe_links_response::PartitionReport;
 use protocol::{MetadataRecord, Str};
 use types::Mono;
 
+use super::checks::Checks;
 use super::survey::survey;
 use super::{Job, Round};
+use crate::check::schemas;
 use crate::fence::{self, Fenced};
 use crate::site::lock;
 use crate::source::{Client, failed};
+use crate::vet;
 
 /// How long the checks may take to pass. Producers do not wait meanwhile.
 const CHECK_MS: i64 = 10_000;
@@ -99,13 +102,26 @@ impl Promotions {
             Phase::Requested if waited_ms > CHECK_MS => (Phase::Copying, obstacle().to_owned()),
             Phase::Requested => {
                 check(round, &topics, since).await?;
-                match fence::choose(open(round, &topics).await?, &mut topics).await? {
+                let link = round.link.clone();
+                let has_groups = round
+                    .image
+                    .links()
+                    .items_of(link.id, ItemKind::Group)
+                    .next()
+                    .is_some();
+                let client = open(round, &topics).await?;
+                let mut verdict = fence::choose(client, &mut topics).await?;
+                if verdict.is_ok() && has_groups && !terms.is_unfenced && !terms.is_forced {
+                    verdict = vet::may_fence_groups(client, &link).await?;
+                }
+                match verdict {
                     Ok(()) => (Phase::Holding, String::new()),
                     Err(why) => (Phase::Copying, why),
                 }
             }
             Phase::Cancelling => {
-                fence::lift(open(round, &[]).await?, &topics).await?;
+                let link = round.link.clone();
+                fence::lift(open(round, &[]).await?, &link, &topics).await?;
                 (Phase::Copying, topics[0].1.failure.to_string())
             }
             Phase::Holding if waited_ms > terms.timeout_ms.into() => {
@@ -123,11 +139,6 @@ impl Promotions {
         let record = |(name, topic): &Fenced| {
             let new = LinkedTopic {
                 failure: failure.as_str().into(),
-                fence: if phase == Phase::Requested && next == Phase::Copying {
-                    metadata::links::Fence::None
-                } else {
-                    topic.fence
-                },
                 ..topic.in_phase(next)
             };
             Some(MetadataRecord::from(
@@ -162,7 +173,7 @@ fn count_partitions(client: &mut Client, image: &Image, topics: &[Fenced]) -> Re
             .topic(name)
             .filter(|it| it.id == linked.source_id);
         let original = original.ok_or_else(|| {
-            format!("the source does not have {name} any more, so only a failover can take it over")
+            format!("the source does not have {name} any more; promote again when the link has noticed that")
         })?;
         if image
             .topic(name)
@@ -225,15 +236,29 @@ async fn check(round: &Round<'_>, topics: &[Fenced], since: Mono) -> Result<(), 
             })?;
         }
     }
+    if !is_forced && let Some(why) = schemas::objection(&round.desk.site).await? {
+        return Err(format!("{why}; --force goes on all the same"));
+    }
     let board = lock(&round.desk.board);
-    for objections in board.objections.values().filter(|_| !is_forced) {
-        if let Some(why) = topics.iter().find_map(|(name, _)| objections.get(name)) {
+    // The regular check can be older than the one above.
+    let objections = board
+        .objections
+        .iter()
+        .filter(|(job, _)| !is_forced && **job != Checks::NAME);
+    for (_, objections) in objections {
+        if let Some(why) =
+            (topics.iter().find_map(|(name, _)| objections.get(name))).or(objections.get(""))
+        {
             return Err(format!("{why}; --force goes on all the same"));
         }
     }
     // A group that is not held yet would start here without its offsets.
     let has_groups = board.groups_at >= Some(since);
     let has_waited = is_forced && round.desk.site.ms_since(since) > CHECK_MS / 2;
+    // Permissions follow the source only until the switch.
+    if board.rights_at < Some(since) && !has_waited {
+        return Err("the link could not read the permissions of the source; `ottla link status` says why, and --force goes on without them".to_owned());
+    }
     match has_groups || has_waited || !round.link.definition.copies(Part::Groups) {
         true => Ok(()),
         false => Err("the link could not read all groups of the source; `ottla link status` says why, and --force goes on without them".to_owned()),

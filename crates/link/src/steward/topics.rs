@@ -1,18 +1,20 @@
 //! Creates the copies, and follows their partitions and settings. It never deletes a topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::{ConfigChange, ConfigEntry, Resource};
 use futures_util::future::BoxFuture;
 use metadata::configs::{self, Scope, validate};
-use metadata::links::{Definition, FOLLOWED_SETTINGS, ItemKind, Link, Phase, SEALED_BY};
+use metadata::links::{
+    Definition, FOLLOWED_SETTINGS, ItemKind, Link, LinkedTopic, Phase, SEALED_BY, Selection,
+};
 use metadata::{ConfigResource, Image, ResourceType, TopicImage};
 use protocol::ottla_note_link_request::FollowedTopic;
-use protocol::{OttlaNoteLinkRequest, Str};
+use protocol::{MetadataRecord, OttlaNoteLinkRequest, Str};
 use types::{ErrorCode, Uuid};
 
 use super::survey::apply_to_partitions;
-use super::{Job, Round};
+use super::{Job, Objections, Round, acls};
 use crate::fence;
 use crate::site::{Site, some};
 use crate::source::{Client, failed};
@@ -39,6 +41,8 @@ pub(crate) struct Original {
     pub settings: BTreeMap<Str, Str>,
     /// The keys that it has at the source, and that the copy does not get.
     pub ignored: Vec<Str>,
+    /// The keys for which the operator has chosen another value.
+    pub overridden: Vec<Str>,
     seals: Option<Str>,
 }
 
@@ -60,25 +64,24 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
         warnings,
         ..
     } = round;
-    if link.has_failed_over {
+    if image.links().is_finished(link) {
+        desk.object(Topics::NAME, Objections::new());
         return Ok(());
     }
     let (site, selection) = (&desk.site, link.definition.topics());
     let client = source.open(site, link, client::Topics::All).await?;
-    let is_wanted = |name: &Str| {
-        let linked = image.topic(name).and_then(|it| image.links().topic(it.id));
-        match linked.filter(|it| it.link == link.id) {
-            Some(linked) => !linked.phase.is_switched(),
-            None => {
-                selection.has(name)
-                    && image
-                        .links()
-                        .item(ItemKind::Topic, name)
-                        .is_none_or(|(it, _)| it != link.id)
-            }
-        }
-    };
-    let originals = read(client, image, &link.definition, is_wanted, warnings).await?;
+    let is_wanted = |name: &Str| is_wanted(image, link, &selection, name);
+    let mut originals = read(client, image, &link.definition, is_wanted, warnings).await?;
+    let gone = find_gone(client, image, link).await?;
+    site.propose(&gone).await?;
+    if originals
+        .iter()
+        .any(|it| image.topic(&it.topic.name).is_none())
+        && let Some(why) = acls::exposure(client, site, &link.definition).await?
+    {
+        originals.retain(|it| image.topic(&it.topic.name).is_some());
+        warnings.push(why);
+    }
     if originals.is_empty() && warnings.is_empty() && image.topics_of_link(link.id).next().is_none()
     {
         warnings.push("the source shows the link's user no topic that matches".to_owned());
@@ -93,16 +96,19 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
     warnings.extend((!moved.is_empty()).then(|| why(some(&moved))));
     let objections = moved.into_iter().map(|it| (it.clone(), why(some([it]))));
     desk.object(Topics::NAME, objections.collect());
-    let (mut changed, mut taken) = (Vec::new(), Vec::new());
+    let (mut changed, mut taken, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
     for original in &originals {
         let Some(topic) = image.topic(&original.topic.name) else {
             changed.push(original.to_follow(Uuid::ZERO));
             continue;
         };
         match image.links().topic(topic.id) {
-            // The leaders report a topic that the source has replaced.
+            Some(it) if it.link == link.id && it.source_id != original.topic.id => {
+                replaced.push(&topic.name)
+            }
             Some(it) if it.link == link.id => {
-                if it.source_id == original.topic.id && original.differs_from(image, topic) {
+                let has_grown = original.topic.partitions.len() > topic.partitions.len();
+                if has_grown || original.differing_keys(image, topic).next().is_some() {
                     changed.push(original.to_follow(Uuid::ZERO));
                 }
             }
@@ -113,6 +119,9 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
     if !taken.is_empty() {
         warnings.push(name_is_taken(taken));
     }
+    if !replaced.is_empty() {
+        warnings.push(format!("the source has a new topic {}, and this cluster keeps the records of the old one; `ottla topic delete --force` gives those up, and lets the link copy the new topic", some(replaced)));
+    }
     for topics in changed.chunks(TOPICS_MAX) {
         let request = OttlaNoteLinkRequest {
             topics: topics.to_vec(),
@@ -122,6 +131,57 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
     }
     let late = originals.iter().filter_map(|it| it.late_seals(image, link));
     fence::change_seals(client, late.collect(), ConfigChange::Subtract).await
+}
+
+/// Whether the link copies the source's topic with this name, or is to do so.
+pub(crate) fn is_wanted(image: &Image, link: &Link, selection: &Selection, name: &Str) -> bool {
+    let linked = image.topic(name).and_then(|it| image.links().topic(it.id));
+    match linked.filter(|it| it.link == link.id) {
+        Some(linked) => !linked.phase.is_switched(),
+        None => selection.has(name) && !image.links().has_item(link.id, ItemKind::Topic, name),
+    }
+}
+
+/// The records for the copies whose topics the source has deleted, or shows again.
+async fn find_gone(
+    client: &mut Client,
+    image: &Image,
+    link: &Link,
+) -> Result<Vec<MetadataRecord>, String> {
+    let (cluster, copies) = (client.cluster(), || {
+        image
+            .topics_of_link(link.id)
+            .filter(|(_, it)| it.phase == Phase::Copying)
+    });
+    // The list of all topics also lacks those that the link may not see.
+    let missing =
+        copies().filter(|(copy, it)| !it.is_gone && cluster.metadata().topic(&copy.name).is_none());
+    let missing = Vec::from_iter(missing.map(|(copy, _)| copy.name.clone()));
+    if !missing.is_empty() {
+        let refreshed = cluster
+            .refresh(client::Topics::Named(&missing), cluster.deadline())
+            .await;
+        refreshed.map_err(failed("describe topics"))?;
+    }
+    let changes = copies().filter_map(|(copy, linked)| {
+        let is_gone = match cluster.metadata().topic(&copy.name) {
+            Some(original) => original.id != linked.source_id,
+            None => {
+                linked.is_gone
+                    || cluster.metadata().topic_error(&copy.name)
+                        == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            }
+        };
+        (is_gone != linked.is_gone).then(|| {
+            LinkedTopic {
+                is_gone,
+                ..linked.clone()
+            }
+            .to_record(copy.id)
+            .into()
+        })
+    });
+    Ok(changes.collect())
 }
 
 pub(crate) fn name_is_taken(names: Vec<&Str>) -> String {
@@ -209,24 +269,47 @@ impl Original {
                 ignored.push(key.detached());
             }
         }
+        let own = image.configs(&ConfigResource::new(
+            ResourceType::Topic,
+            topic.name.clone(),
+        ));
+        for key in definition
+            .kept_settings
+            .iter()
+            .filter(|_| image.topic(&topic.name).is_some())
+        {
+            settings.remove(key);
+            settings.extend(own.get(key).map(|it| (key.clone(), it.clone())));
+        }
         settings.extend(definition.topic_settings.clone());
+        let overridden = settings
+            .iter()
+            .filter(|(key, it)| definition.overrides(key) && value(key).as_ref() != Some(it));
+        let overridden = Vec::from_iter(overridden.map(|(key, _)| key.clone()));
         Original {
             seals: value(SEALED_BY),
             topic,
             settings,
             ignored,
+            overridden,
         }
     }
 
-    fn differs_from(&self, image: &Image, copy: &TopicImage) -> bool {
+    /// The settings in which the copy is not as it is to be.
+    pub fn differing_keys<'a>(
+        &'a self,
+        image: &'a Image,
+        copy: &TopicImage,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
         let own = image.configs(&ConfigResource::new(ResourceType::Topic, copy.name.clone()));
-        let mut keys = self
-            .settings
-            .keys()
-            .map(Str::as_str)
-            .chain(FOLLOWED_SETTINGS);
-        self.topic.partitions.len() > copy.partitions.len()
-            || keys.any(|it| own.get(it) != self.settings.get(it))
+        let keys = BTreeSet::from_iter(
+            self.settings
+                .keys()
+                .map(Str::as_str)
+                .chain(FOLLOWED_SETTINGS),
+        );
+        keys.into_iter()
+            .filter(move |it| own.get(*it) != self.settings.get(*it))
     }
 
     fn to_follow(&self, adopted_id: Uuid) -> FollowedTopic {
@@ -253,7 +336,7 @@ impl Original {
     }
 
     /// The seals of cancelled promotions. A request for one can arrive after the request that lifts it.
-    fn late_seals(&self, image: &Image, link: &Link) -> Option<(Str, String)> {
+    fn late_seals(&self, image: &Image, link: &Link) -> Option<(Resource, String)> {
         let linked = image.links().topic(image.topic(&self.topic.name)?.id)?;
         let prefix = format!("{}:", link.id);
         let is_late = |seal: &&str| {
@@ -263,6 +346,6 @@ impl Original {
             attempt.is_some_and(|it| it <= link.attempts && linked.phase == Phase::Copying)
         };
         let late = Vec::from_iter(self.seals.as_ref()?.split(',').filter(is_late));
-        (!late.is_empty()).then(|| (self.topic.name.clone(), late.join(",")))
+        (!late.is_empty()).then(|| (Resource::topic(self.topic.name.clone()), late.join(",")))
     }
 }
