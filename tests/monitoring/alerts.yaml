@@ -93,11 +93,14 @@ tests:
       - {series: 'ottla_link_offsets_age_seconds{instance="1", link="b"}', values: 0+60x30}
       - {series: 'ottla_link_warnings{instance="1", link="c"}', values: 1x30}
       - {series: 'ottla_link_warnings{instance="1", link="d"}', values: 0x30}
+      - {series: 'ottla_link_blockers{instance="1", link="c"}', values: 2x30}
+      - {series: 'ottla_link_blockers{instance="1", link="d"}', values: 0x30}
       - {series: 'ottla_link_left_offsets{instance="1", link="a"}', values: 0x30}
       - {series: 'ottla_link_left_offsets{instance="1", link="b"}', values: 1x30}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="LinkDoesNotCopy", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="LinkFallsBehind", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 3}]}
+      - {expr: 'count(ALERTS{alertname="LinkIsNotReady", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="RecordsAfterPromotion", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
 
   - name: a share group gives up a task

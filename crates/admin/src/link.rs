@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Admin, Topics};
 use env_tokio::TokioEnv;
-use metadata::links::{ItemState, ListedLink, ListedTopic, Phase, Progress, listing};
+use metadata::links::{
+    Fence, ItemKind, ItemState, ListedLink, ListedTopic, Phase, Progress, listing,
+};
 use protocol::Str;
 use protocol::ottla_describe_links_response::{LinkReport, PartitionReport};
 use types::{ErrorCode, Uuid};
@@ -33,12 +35,22 @@ rows! {
         lag: Option<i64> => "LAG",
         /// Milliseconds since the source had no more than the copies have; null until they have caught up.
         behind_ms: Option<i64> => "BEHIND-MS",
-        /// How many problems and warnings it has.
+        /// How many problems, warnings and blockers it has.
         troubles: usize => "TROUBLES",
         /// Why partitions are not copied, or which records are missing.
         problems: Vec<String>,
         /// What else the link cannot do.
         warnings: Vec<String>,
+        /// Why a switch would give a wrong result. It needs --force.
+        objections: Vec<Objection>,
+        /// What else the link's regular check has found in the way of a switch.
+        blockers: Vec<String>,
+        /// The age of that check, in milliseconds; null until it has run.
+        checked_ms: Option<i64>,
+        /// Why a failover may not leave each transaction whole.
+        doubt: Option<String>,
+        /// What the link has set at the source.
+        fences: Vec<LinkFence>,
         /// The age of the offsets that held groups have here, in milliseconds; null if it is unknown.
         offsets_age_ms: Option<i64>,
         /// Id of the source cluster.
@@ -49,6 +61,24 @@ rows! {
         topics: Vec<LinkedTopic>,
         /// The groups that read them.
         groups: Vec<LinkedGroup>,
+    }
+
+    /// A reason against a switch.
+    struct Objection {
+        /// The topic that it concerns; null for all.
+        topic: Option<String>,
+        /// What is wrong, and what to do.
+        why: String,
+    }
+
+    /// What keeps clients away from the source.
+    struct LinkFence {
+        /// `topic` or `group`.
+        kind: String => "FENCED-AT-SOURCE",
+        /// Its name.
+        name: String => "NAME",
+        /// `seal`: an entry in its setting ottla.sealed.by; or `acl`: a rule that denies everybody Write or Read.
+        by: String => "BY",
     }
 
     /// A topic of a link.
@@ -63,6 +93,10 @@ rows! {
         behind_ms: Option<i64> => "BEHIND-MS",
         /// Whether a producer has written to the source itself within a minute.
         has_direct_producers: bool => "DIRECT-PRODUCERS",
+        /// Whether the source has deleted it. The copy keeps its records.
+        is_deleted_at_source: bool,
+        /// The age of the oldest copied transaction that a failover would still discard, in milliseconds.
+        unsettled_ms: Option<i64>,
         /// Why its last promotion has failed.
         failure: Option<String>,
         /// Its partitions.
@@ -83,6 +117,8 @@ rows! {
         skipped: i64,
         /// The producers whose open transactions a failover has aborted.
         aborted_producers: Vec<i64>,
+        /// Whether a failover has kept transactions that may not be whole.
+        is_split: bool,
         /// Whether it waits for an operator.
         is_stopped: bool,
         /// Why it is not copied, and what to do.
@@ -95,7 +131,7 @@ rows! {
     struct LinkedGroup {
         /// Its id.
         group: String => "GROUP",
-        /// `held`: its offsets follow the source, and members wait; `moving`; or `moved`.
+        /// `held`: its offsets follow the source, and members wait; `moving`; `moved`; or `returning`.
         state: String => "STATE",
         /// Whether it has members at the source.
         runs_at_source: bool => "RUNS-AT-SOURCE",
@@ -168,6 +204,19 @@ impl Survey {
             .ok_or_else(missing)
     }
 
+    /// The reports of a link's copies, each with its broker. Of two for one partition, the later counts.
+    pub fn leaders(&self, link: Uuid) -> BTreeMap<(Uuid, i32), (i32, &PartitionReport)> {
+        let reports = self.reports.iter().filter(|(_, it)| it.link_id == link);
+        let mut leaders = Vec::from_iter(
+            reports.flat_map(|(broker, it)| it.partitions.iter().map(|it| (*broker, it))),
+        );
+        leaders.sort_by_key(|(_, it)| it.leader_epoch);
+        leaders
+            .into_iter()
+            .map(|it| ((it.1.topic_id, it.1.partition), it))
+            .collect()
+    }
+
     pub fn statuses(&self) -> Vec<LinkStatus> {
         self.links.iter().map(|it| self.status(it)).collect()
     }
@@ -176,13 +225,7 @@ impl Survey {
         let link = &listed.link;
         let reports = Vec::from_iter(self.reports.iter().filter(|(_, it)| it.link_id == link.id));
         let steward = reports.iter().map(|(_, it)| it).find(|it| it.is_steward);
-        let mut leaders = Vec::from_iter(reports.iter().flat_map(|(_, it)| &it.partitions));
-        leaders.sort_by_key(|it| it.leader_epoch);
-        let leaders = BTreeMap::from_iter(
-            leaders
-                .into_iter()
-                .map(|it| ((it.topic_id, it.partition), it)),
-        );
+        let leaders = self.leaders(link.id);
         let topics = Vec::from_iter(
             listed
                 .topics
@@ -196,6 +239,7 @@ impl Survey {
                 ItemState::Held => "held",
                 ItemState::Wanted | ItemState::Sealed => "moving",
                 ItemState::Moved => "moved",
+                ItemState::Returning => "returning",
             }
             .to_owned(),
             runs_at_source: active.contains(name) && !link.has_failed_over,
@@ -214,6 +258,23 @@ impl Survey {
             None => vec!["the broker that follows topics and groups does not respond".to_owned()],
         };
         warnings.retain(|warning| !problems.iter().any(|it| it.ends_with(warning)));
+        if reports.iter().any(|(_, it)| it.is_throttled) {
+            warnings.push("a quota of the source slows the link's user, and with it the copies and all forwarded producers; give that user a quota of its own".to_owned());
+        }
+        let objections = steward
+            .iter()
+            .flat_map(|it| &it.objections)
+            .filter_map(|it| it.split_once(' '));
+        let objections = objections.map(|(topic, why)| Objection {
+            topic: (!topic.is_empty()).then(|| topic.to_owned()),
+            why: why.to_owned(),
+        });
+        let blockers = Vec::from_iter(
+            steward
+                .iter()
+                .flat_map(|it| &it.blockers)
+                .map(|it| it.to_string()),
+        );
         let settings = link.definition.to_settings();
         let settings = settings.iter().filter_map(|it| it.split_once('='));
         LinkStatus {
@@ -228,8 +289,13 @@ impl Survey {
             copies: copies.len(),
             held_groups,
             lag: copies.iter().map(|it| it.lag).sum(),
-            behind_ms: highest(copies.iter().map(|it| it.behind_ms)),
-            troubles: problems.len() + warnings.len(),
+            behind_ms: highest(copies.iter().map(|it| it.loss_ms())),
+            troubles: problems.len() + warnings.len() + blockers.len(),
+            objections: objections.collect(),
+            blockers,
+            checked_ms: steward.and_then(|it| known(it.checked_ms)),
+            doubt: Some(listed.doubt.to_string()).filter(|it| !it.is_empty() && !copies.is_empty()),
+            fences: fences(listed),
             problems,
             warnings,
             offsets_age_ms: steward.and_then(|it| known(it.offsets_age_ms)),
@@ -263,7 +329,32 @@ impl LinkStatus {
     }
 }
 
+fn fences(listed: &ListedLink) -> Vec<LinkFence> {
+    let topics = listed
+        .topics
+        .iter()
+        .filter_map(|(name, it)| match it.linked.fence {
+            Fence::Seal => Some(("topic", name, "seal")),
+            Fence::Acl | Fence::OpeningAcl => Some(("topic", name, "acl")),
+            Fence::None | Fence::FoundAcl => None,
+        });
+    let groups = [(ItemKind::GroupSeal, "seal"), (ItemKind::GroupAcl, "acl")].into_iter();
+    let groups =
+        groups.flat_map(|(kind, by)| listed.items_of(kind).map(move |it| ("group", it, by)));
+    let fence = |(kind, name, by): (&str, &Str, &str)| LinkFence {
+        kind: kind.to_owned(),
+        name: name.to_string(),
+        by: by.to_owned(),
+    };
+    topics.chain(groups).map(fence).collect()
+}
+
 impl LinkedTopic {
+    /// How much of the source's time a failover would lose.
+    pub fn loss_ms(&self) -> Option<i64> {
+        Some(self.behind_ms?.max(self.unsettled_ms.unwrap_or(0)))
+    }
+
     pub fn is_switched(&self) -> bool {
         [Phase::Promoted, Phase::FailedOver]
             .iter()
@@ -285,31 +376,38 @@ impl LinkedPartition {
 fn topic(
     name: &str,
     listed: &ListedTopic,
-    leaders: &BTreeMap<(Uuid, i32), &PartitionReport>,
+    leaders: &BTreeMap<(Uuid, i32), (i32, &PartitionReport)>,
 ) -> LinkedTopic {
     let phase = listed.linked.phase;
     let report = |index: i32| {
         leaders
             .get(&(listed.id, index))
-            .copied()
+            .map(|it| it.1)
             .filter(|_| !phase.is_switched())
     };
     let partitions = Vec::from_iter(
         listed
             .partitions
             .iter()
-            .map(|(index, it)| partition(*index, phase, it, report(*index))),
+            .map(|(index, it)| partition(*index, &listed.linked, it, report(*index))),
     );
     LinkedTopic {
         topic: name.to_owned(),
         state: phase.name().to_owned(),
-        lag: partitions.iter().map(LinkedPartition::lag).sum(),
+        lag: match listed.linked.is_gone {
+            true => Some(0),
+            false => partitions.iter().map(LinkedPartition::lag).sum(),
+        },
         behind_ms: highest(partitions.iter().map(|it| it.behind_ms)),
         has_direct_producers: listed
             .partitions
             .keys()
             .filter_map(|it| report(*it))
             .any(|it| it.has_direct_producers),
+        is_deleted_at_source: listed.linked.is_gone,
+        unsettled_ms: (listed.partitions.keys())
+            .filter_map(|it| known(report(*it)?.unsettled_ms))
+            .max(),
         failure: Some(listed.linked.failure.to_string()).filter(|it| !it.is_empty()),
         partitions,
     }
@@ -317,11 +415,12 @@ fn topic(
 
 fn partition(
     index: i32,
-    phase: Phase,
+    linked: &metadata::links::LinkedTopic,
     progress: &Progress,
     report: Option<&PartitionReport>,
 ) -> LinkedPartition {
-    let is_stopped = !progress.stopped.is_empty() && !phase.is_switched();
+    let phase = linked.phase;
+    let is_stopped = !progress.stopped.is_empty() && !phase.is_switched() && !linked.is_gone;
     let problem = match report {
         _ if is_stopped => &progress.stopped,
         Some(it) => &it.problem,
@@ -336,6 +435,7 @@ fn partition(
         behind_ms: report.and_then(|it| known(it.behind_ms)),
         skipped: progress.skipped,
         aborted_producers: progress.aborted.iter().map(|it| it.0).collect(),
+        is_split: progress.is_split,
         is_stopped,
         problem: Some(problem.to_owned()).filter(|it| !it.is_empty()),
         refusal: (report.map(|it| it.refusal.to_string())).filter(|it| !it.is_empty()),

@@ -220,6 +220,14 @@ const NEEDS: &[(&str, Need)] = &[
     ("kafka-1:9092", Instead("kafka-1:9092", "$SOURCE")),
     ("link failover", Instead("--all", "--all --force")),
     (
+        "link reverse",
+        Instead("ottla", "ottla link promote primary --all && ottla"),
+    ),
+    (
+        "east-1:9092",
+        Instead("east-1:9092 --primary-config east.properties", "$SOURCE"),
+    ),
+    (
         "link delete old",
         Instead("ottla", "ottla link promote old --all && ottla"),
     ),

@@ -169,8 +169,23 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
         }));
         health.findings.extend(open_listeners(&told));
         super::trim::add_findings(admin, &described, &mut health).await;
+        health.findings.extend(unready_links(admin).await);
     }
     Ok(health)
+}
+
+/// A user who may not see links learns nothing here.
+async fn unready_links(admin: &mut Admin<TokioEnv>) -> Vec<Finding> {
+    let links = admin::link::statuses(admin).await.unwrap_or_default();
+    let findings = links.iter().filter_map(|link| {
+        let why = link.problems.first().or(link.blockers.first())?;
+        Some(Finding {
+            severity: RISK.to_owned(),
+            what: format!("the link {} is not ready for a switch: {why}", link.name),
+            next: output::command!("ottla link check {}", link.name) + " shows more",
+        })
+    });
+    findings.collect()
 }
 
 /// Takes the replicas that moves are adding out of `topics`.

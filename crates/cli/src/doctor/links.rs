@@ -19,10 +19,21 @@ pub(super) async fn check(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> R
         for warning in &link.warnings {
             checks.warn(CHECK, format!("{name}: {warning}"), &next);
         }
+        for blocker in &link.blockers {
+            let next = command!("ottla link check {}", name) + " shows more";
+            checks.warn(
+                CHECK,
+                format!("{name} is not ready for a switch: {blocker}"),
+                next,
+            );
+        }
         let late = link
             .topics
             .iter()
-            .filter(|it| !it.is_switched() && !it.is_current())
+            .filter(|it| {
+                !it.is_switched()
+                    && (!it.is_current() || it.unsettled_ms > Some(6 * admin::link::CURRENT_MS))
+            })
             .count();
         if late > 0 && link.problems.is_empty() {
             let what = format!(

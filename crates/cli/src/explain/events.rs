@@ -130,8 +130,12 @@ pub(super) const EVENTS: &[Event] = events! {
         "Look for the reason in the logs of these followers: a firewall, advertised.listeners, or a certificate. When they reach it again, the broker gets its partitions back after 30 minutes, or at the first rebalance after its restart. `ottla cluster partitions elect` does that at once.";
     "leftover_log" "A directory of a log is no longer used, and was not deleted."
         "Look at it with `ottla log dump`, and delete it when `ottla cluster health` is ok.";
+    "link_discarded" "A failover has cut a copy back to its link's recovery point, so that each transaction is whole or absent."
+        "`ottla link reverse` saves these records from the former primary, if that comes back.";
     "link_group_moved" "A group has ended at the source of a link, and runs in this cluster with its last offsets."
         "Nothing.";
+    "link_offsets_not_returned" "A group has gone back to the source of a link, which has refused its offsets. It reads again what it has read here."
+        "Before you start it there, you can set its offsets with `ottla group seek`.";
     "link_partition_stopped" "A link has stopped copying a partition, because the copy would differ from its source."
         "Do what the message says. `ottla link status NAME` repeats it.";
     "link_promotion_failed" "A promotion has ended without a switch. The source is not fenced, and the topics stay copies."

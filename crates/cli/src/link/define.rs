@@ -5,7 +5,7 @@ use std::time::Duration;
 use admin::arguments::key_value;
 use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
-use admin::link::Survey;
+use admin::link::{LinkFence, Survey};
 use admin::output::{self, command, counted, lines, rows, some, table, tell};
 use admin::stakes::{self, Stakes, at_stake, can_destroy};
 use anyhow::Result;
@@ -15,12 +15,12 @@ use client::admin::Resource;
 use metadata::links::{Action, Definition, ItemState};
 use protocol::{OttlaAlterLinkRequest, Str};
 
-use super::{Session, request};
+use super::{Session, abandon, request};
 
 /// How long a command waits for the brokers to show its change.
 const SHOWN_WITHIN: Duration = Duration::from_secs(10);
 
-/// Start to copy topics, with their groups, settings, ACLs and quotas.
+/// Start to copy topics, with their groups, settings, ACLs, quotas and users.
 ///
 /// For a source with TLS or SASL, each node needs the client file NAME.properties in ottla.links.dir, with
 /// bootstrap.servers and the security settings. Topics that match later are copied, too.
@@ -76,8 +76,11 @@ struct Settings {
     #[arg(long, value_name = "REGEX")]
     groups: Option<String>,
     /// Do not copy these.
-    #[arg(long, value_delimiter = ',', value_parser = ["groups", "acls", "quotas"], value_name = "PART,...")]
+    #[arg(long, value_delimiter = ',', value_parser = ["groups", "acls", "quotas", "users"], value_name = "PART,...")]
     skip: Vec<String>,
+    /// New copies leave out the records before this time, except those of compacted topics: 2027-01-08T09:00, -2h, now.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    start: Option<i64>,
     /// Each node copies at most so many MB per second. Choose more than producers write.
     #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u32).range(1..))]
     throttle: Option<u32>,
@@ -101,12 +104,17 @@ Examples:
 pub(super) struct Forward {
     /// The link.
     name: String,
-    /// Refuse producers again. Groups that have moved stay here.
+    /// Refuse producers again. Groups that have moved stay here; `ottla link abandon` gives them back.
     #[arg(long)]
     off: bool,
+    /// Let groups move without a fence at the source. A member that starts there later then runs beside those here.
+    #[arg(long, conflicts_with = "off")]
+    unfenced: bool,
 }
 
-/// Delete a link. The topics that it has taken over stay, and so do its fences at the source.
+/// Delete a link. The topics that it has taken over stay, and so do their fences at the source.
+///
+/// If it has taken over no topic, it first gives the moved groups back, as `ottla link abandon` does.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -151,9 +159,15 @@ rows! {
         copies: Vec<String>,
         /// The groups that it has released with the offsets that they had here.
         groups: Vec<String>,
+        /// What it leaves at the source.
+        fences: Vec<LinkFence>,
         /// Whether this is only a plan.
         dry_run: bool,
     }
+}
+
+fn time(text: &str) -> Result<i64, String> {
+    admin::when::timestamp_ms(text, jiff::Timestamp::now())
 }
 
 impl Settings {
@@ -163,6 +177,7 @@ impl Settings {
             ("topics", self.topics.clone()),
             ("exclude", self.exclude.clone()),
             ("groups", self.groups.clone()),
+            ("start", self.start.map(|it| it.to_string())),
             (
                 "skip",
                 Some(self.skip.join(",")).filter(|it| !it.is_empty()),
@@ -268,21 +283,21 @@ pub(super) async fn alter(session: &mut Session<'_>, args: &Alter) -> Result<Exi
         ..request(Action::Alter, &args.name, &[])
     };
     session.order(&order).await?;
-    let deadline = session.deadline;
-    let stakes = deadline.suspended(stakes_of(session, args)).await?;
+    let (deadline, survey) = (session.deadline, session.survey().await?);
+    let stakes = deadline
+        .suspended(stakes_of(session, &survey, args))
+        .await?;
     if args.consent.to_lose(&stakes, deadline).await? {
         return change(session, &args.name, order.settings).await;
     }
-    let survey = session.survey().await?;
     output::list(session.output, &[survey.status(survey.link(&args.name)?)])?;
     Ok(Exit::Ok)
 }
 
-async fn stakes_of(session: &mut Session<'_>, args: &Alter) -> Result<Stakes> {
-    let survey = session.survey().await?;
+async fn stakes_of(session: &mut Session<'_>, survey: &Survey, args: &Alter) -> Result<Stakes> {
     let own = &survey.link(&args.name)?.link.definition.topic_settings;
     let mut unset = args.unset.iter().filter_map(|it| it.strip_prefix("topic."));
-    let copies = copies(session, &survey, &args.name).await?;
+    let copies = copies(session, survey, &args.name).await?;
     let resources = Vec::from_iter(copies.iter().map(|it| Resource::topic(it.name.clone())));
     let set = args.settings.topic_config.iter().cloned();
     let changes = set.map(|(key, value)| (key, Some(value))).collect();
@@ -316,7 +331,16 @@ pub(super) async fn forward(session: &mut Session<'_>, args: &Forward) -> Result
         return Err(Failure::new(Exit::Precondition, why).next(next).into());
     }
     let setting = if args.off { "forward" } else { "forward=true" };
-    change(session, &args.name, vec![setting.into()]).await
+    let settings = [
+        Some(setting),
+        args.unfenced.then_some("unfenced.groups=true"),
+    ];
+    change(
+        session,
+        &args.name,
+        settings.into_iter().flatten().map(Str::from).collect(),
+    )
+    .await
 }
 
 async fn change(session: &mut Session<'_>, name: &str, settings: Vec<Str>) -> Result<Exit> {
@@ -354,7 +378,14 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
         .groups
         .iter()
         .filter(|(_, it)| **it != ItemState::Moved);
-    let deleted = Deleted {
+    let goes_back = link
+        .topics
+        .values()
+        .all(|it| !it.linked.phase.is_switched())
+        && !link.link.has_failed_over
+        && abandon::has_left(link);
+    let mut deleted = Deleted {
+        fences: survey.status(link).fences,
         name: args.name.clone(),
         copies: copies.map(|(name, _)| name.to_string()).collect(),
         groups: held.map(|(name, _)| name.to_string()).collect(),
@@ -370,14 +401,25 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
             some(&deleted.groups)
         );
     }
+    let fences = match (goes_back, deleted.fences.is_empty()) {
+        (true, _) => "the groups that have moved go back to the source first\n".to_owned(),
+        (false, false) => abandon::left_at_source(&deleted.fences),
+        (false, true) => String::new(),
+    };
     if args
         .consent
         .to(
-            &format!("This deletes the {plan}{losses}"),
+            &format!("This deletes the {plan}{fences}{losses}"),
             session.deadline,
         )
         .await?
     {
+        if goes_back {
+            deleted.fences = abandon::before_deletion(session, &args.name).await?;
+        }
+        if !deleted.fences.is_empty() {
+            plan += &abandon::left_at_source(&deleted.fences);
+        }
         order.validate_only = false;
         session.order(&order).await?;
         session

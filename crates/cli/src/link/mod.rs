@@ -1,8 +1,13 @@
 //! `ottla link`
 
+mod abandon;
+mod check;
 mod define;
+mod reverse;
 mod show;
 mod switch;
+mod tail;
+mod turn;
 
 use std::time::Duration;
 
@@ -18,7 +23,10 @@ use metadata::links::Action;
 use protocol::{OttlaAlterLinkRequest, OttlaAlterLinkResponse, Str};
 use types::ErrorCode;
 
+pub use self::abandon::Abandoned;
+pub use self::check::Checked;
 pub use self::define::{Deleted, Plan};
+pub use self::reverse::Reversed;
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -38,11 +46,14 @@ enum Command {
     Create(define::Create),
     List(show::List),
     Status(show::Status),
+    Check(check::Check),
     Alter(define::Alter),
     Forward(define::Forward),
     Promote(switch::Promote),
     MoveGroup(switch::MoveGroup),
     Failover(switch::Failover),
+    Reverse(reverse::Reverse),
+    Abandon(abandon::Abandon),
     Resume(switch::Resume),
     Delete(define::Delete),
 }
@@ -63,6 +74,9 @@ pub fn run(args: &LinkArgs, output: Output) -> Result<Exit> {
             Command::Promote(args) => switch::promote(it, args).await,
             Command::MoveGroup(args) => switch::move_group(it, args).await,
             Command::Failover(args) => switch::failover(it, args).await,
+            Command::Check(args) => check::check(it, args).await,
+            Command::Reverse(reverse) => reverse::reverse(it, &args.connect, reverse).await,
+            Command::Abandon(args) => abandon::abandon(it, args).await,
             Command::Resume(args) => switch::resume(it, args).await,
             Command::Delete(args) => define::delete(it, args).await,
         }
@@ -86,7 +100,7 @@ fn request(action: Action, name: &str, items: &[String]) -> OttlaAlterLinkReques
 
 impl Session<'_> {
     async fn survey(&mut self) -> Result<Survey, Failure> {
-        Survey::take(self.admin).await
+        self.deadline.suspended(Survey::take(self.admin)).await
     }
 
     /// Sends the request until a controller has decided on it.
@@ -96,7 +110,11 @@ impl Session<'_> {
     ) -> Result<OttlaAlterLinkResponse, Failure> {
         let mut backoff = client::cluster::Backoff::new(self.admin.cluster().deadline());
         let error = loop {
-            match self.admin.alter_link(request).await {
+            match self
+                .deadline
+                .suspended(self.admin.alter_link(request))
+                .await
+            {
                 Ok(response) => return Ok(response),
                 // A link refuses a topic that it does not have with a code that is retriable elsewhere.
                 Err(error)
@@ -137,7 +155,7 @@ impl Session<'_> {
         let (began, mut reached) = (self.admin.cluster().now(), None);
         loop {
             let deadline = self.deadline;
-            let survey = deadline.suspended(self.survey()).await;
+            let survey = self.survey().await;
             let now = self.admin.cluster().now();
             let is_late = now.since(began) > limit;
             match survey {

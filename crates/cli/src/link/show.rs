@@ -48,6 +48,8 @@ pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<E
     let cluster = session.admin.cluster();
     let (clock, patience) = (*cluster.env().clock(), cluster.options().timeout);
     let (mut line, mut known) = (StatusLine::new(), (None, clock.mono()));
+    // A failover keeps a transaction only when the recovery point has passed it.
+    let (mut current_at, mut is_settled) = (None, false);
     let is_over = |survey: &Survey| {
         survey.link(&args.name).ok().is_none_or(|link| {
             let status = survey.status(link);
@@ -58,7 +60,14 @@ pub(super) async fn status(session: &mut Session<'_>, args: &Status) -> Result<E
                 known = (obstacle, clock.mono());
             }
             let mut partitions = status.topics.iter().flat_map(|it| &it.partitions);
-            has_caught_up(&status)
+            if has_caught_up(&status) {
+                let waited = clock.mono().since(*current_at.get_or_insert(clock.mono()));
+                is_settled = status
+                    .topics
+                    .iter()
+                    .all(|it| it.unsettled_ms < Some(waited.as_millis() as i64));
+            }
+            is_settled
                 || partitions.any(|it| it.is_stopped)
                 || clock.mono().since(known.1) > patience
         })
@@ -81,7 +90,7 @@ fn has_all_records(status: &LinkStatus) -> bool {
     (status.topics.iter()).all(|it| it.is_switched() || it.is_current())
 }
 
-fn has_caught_up(status: &LinkStatus) -> bool {
+pub(super) fn has_caught_up(status: &LinkStatus) -> bool {
     has_all_records(status) && status.has_groups()
 }
 
@@ -105,6 +114,15 @@ fn text(output: Output, status: &LinkStatus) -> String {
     if !status.groups.is_empty() {
         let _ = write!(text, "\n{}", table(output, &status.groups));
     }
+    if !status.fences.is_empty() {
+        let _ = write!(text, "\n{}", table(output, &status.fences));
+    }
+    if let Some(ms) = status.topics.iter().filter_map(|it| it.unsettled_ms).max() {
+        let _ = writeln!(
+            text,
+            "a failover would discard the transactions of the last {ms} ms"
+        );
+    }
     if let Some(ms) = status.offsets_age_ms.filter(|_| status.held_groups > 0) {
         let _ = writeln!(text, "the offsets of held groups are {ms} ms old");
     }
@@ -119,11 +137,23 @@ fn text(output: Output, status: &LinkStatus) -> String {
             )
         })
     });
+    let deleted = status.topics.iter().filter(|it| it.is_deleted_at_source);
+    let deleted = deleted.map(|it| {
+        format!(
+            "the source has deleted {}; its records stay here until retention or you remove them",
+            it.topic
+        )
+    });
+    let doubt = status
+        .doubt
+        .iter()
+        .map(|it| format!("a failover may not be exact: {it}"));
     let lines = [
         ("problem", &status.problems),
         ("warning", &status.warnings),
+        ("not ready for a switch", &status.blockers),
         ("the last promotion failed", &failures),
-        ("note", &skipped.collect()),
+        ("note", &skipped.chain(deleted).chain(doubt).collect()),
     ];
     for (kind, lines) in lines {
         lines

@@ -9,7 +9,7 @@ use admin::completion;
 use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
 use admin::link::{CURRENT_MS, LinkStatus, LinkedTopic, Survey};
-use admin::output::{self, Lines, command, printable, some, table, tell};
+use admin::output::{self, Lines, command, lines, printable, some, table, tell};
 use anyhow::Result;
 use clap::Args;
 use metadata::links::{Action, FAILOVER_GAP, ItemState, Phase};
@@ -18,7 +18,7 @@ use protocol::OttlaAlterLinkRequest;
 use super::{Session, request};
 
 /// How long a command waits for the cluster, beside the hold of a promotion.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 const HOLD_MAX: Duration = Duration::from_secs(3_600);
 
 /// Take topics over from a source that runs, with all their records.
@@ -42,15 +42,15 @@ pub(super) struct Promote {
     /// The source has allow.everyone.if.no.acl.found=true: keep fenced topics readable for everyone.
     #[arg(long, conflicts_with = "unfenced")]
     allow_everyone: bool,
-    /// Go on although producers write to the source itself, groups would lack their offsets, or another link has
-    /// taken a topic over.
+    /// Go on although producers write to the source itself, or `ottla link check` objects, as to groups that would
+    /// lack their offsets, or to other schemas under the same ids.
     #[arg(long)]
     force: bool,
 }
 
 /// Take topics over from a source that is gone. What was not copied is lost.
 ///
-/// It aborts open transactions, and new records follow a gap of a billion offsets. With --all, it also releases the
+/// Each transaction stays whole or is aborted, and new records follow a gap of a billion offsets. With --all, it also releases the
 /// groups. If the source comes back, the link fences it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -63,9 +63,12 @@ pub(super) struct Failover {
     /// Never fence the source, as in a rehearsal.
     #[arg(long)]
     unfenced: bool,
-    /// Go on although the source responds, and fence it.
+    /// Go on although the source responds, or the result would be wrong. It names each risk, and fences the source.
     #[arg(long, conflicts_with = "unfenced")]
     force: bool,
+    /// Keep every copied record, although some transactions are then only partly there.
+    #[arg(long)]
+    keep_all: bool,
     #[command(flatten)]
     consent: Consent,
 }
@@ -97,7 +100,7 @@ pub(super) struct MoveGroup {
 }
 
 #[derive(Debug, Args)]
-struct Topics {
+pub(super) struct Topics {
     /// The link.
     name: String,
     /// Some of its topics.
@@ -116,6 +119,14 @@ fn hold(text: &str) -> Result<Duration, String> {
 }
 
 impl Topics {
+    pub fn all(name: &str) -> Topics {
+        Topics {
+            name: name.to_owned(),
+            topics: Vec::new(),
+            all: true,
+        }
+    }
+
     fn request(&self, action: Action) -> OttlaAlterLinkRequest {
         request(action, &self.name, &self.topics)
     }
@@ -133,7 +144,7 @@ impl Topics {
     }
 
     /// Orders a promotion or a failover, and waits until it has ended for each topic that the link had `before`.
-    async fn switch(
+    pub async fn switch(
         &self,
         session: &mut Session<'_>,
         before: &Survey,
@@ -150,6 +161,8 @@ impl Topics {
                     .iter()
                     .filter(|(name, _)| names.contains(name.as_str()));
                 link.link.attempts > attempts
+                    && (!link.link.has_failed_over
+                        || link.groups.values().all(|it| *it == ItemState::Moved))
                     && topics.all(|(_, it)| {
                         it.linked.phase.is_switched() || it.linked.phase == Phase::Copying
                     })
@@ -223,9 +236,82 @@ pub(super) async fn promote(session: &mut Session<'_>, args: &Promote) -> Result
     Ok(Exit::Ok)
 }
 
+/// Why a failover of these topics would give a wrong result, each with the remedy.
+fn refusals(status: &LinkStatus) -> Vec<(String, &'static str)> {
+    let is_copied = |it: &LinkedTopic| {
+        it.state == Phase::Copying.name() && it.is_current() && !it.is_deleted_at_source
+    };
+    let runs = status.topics.iter().any(is_copied).then(|| {
+        (format!("the source responds, or did so less than {CURRENT_MS} ms ago"),
+         "`ottla link promote` loses nothing; --unfenced leaves the source alone, as in a rehearsal; --force fences it")
+    });
+    let applies = |topic: &String| status.topics.iter().any(|it| it.topic == *topic);
+    let objections = status
+        .objections
+        .iter()
+        .filter(|it| it.topic.as_ref().is_none_or(applies));
+    let objections = BTreeSet::from_iter(objections.map(|it| it.why.clone()));
+    runs.into_iter()
+        .chain(
+            objections
+                .into_iter()
+                .map(|it| (it, "--force goes on all the same")),
+        )
+        .collect()
+}
+
+fn risks(status: &LinkStatus, keeps_all: bool) -> Vec<String> {
+    let is_objection = |why: &&String| status.objections.iter().any(|it| it.why == **why);
+    let mut risks = Vec::from_iter(
+        status
+            .blockers
+            .iter()
+            .filter(|it| !is_objection(it))
+            .cloned(),
+    );
+    let unsettled = Vec::from_iter(
+        status
+            .topics
+            .iter()
+            .filter(|it| it.unsettled_ms.is_some())
+            .map(|it| it.topic.clone()),
+    );
+    if !unsettled.is_empty() {
+        let (topics, ms) = (
+            some(&unsettled),
+            status
+                .topics
+                .iter()
+                .filter_map(|it| it.unsettled_ms)
+                .max()
+                .unwrap_or(0),
+        );
+        risks.push(match keeps_all {
+            true => format!("the last transactions in {topics} may be only partly there"),
+            false => format!("the copies may lack a part of the transactions that have reached {topics} in the last {ms} ms, so those are discarded with all records after them; --keep-all keeps them"),
+        });
+    }
+    let groups = Vec::from_iter(
+        status
+            .groups
+            .iter()
+            .filter(|it| it.state != "moved")
+            .map(|it| it.group.clone()),
+    );
+    risks.extend(status.doubt.iter().map(|why| match groups.is_empty() {
+        true => why.clone(),
+        false => format!(
+            "{why}; an exactly-once application in the group {} can count records twice",
+            some(&groups)
+        ),
+    }));
+    risks
+}
+
 pub(super) async fn failover(session: &mut Session<'_>, args: &Failover) -> Result<Exit> {
     let mut order = OttlaAlterLinkRequest {
         is_unfenced: args.unfenced,
+        keeps_all: args.keep_all,
         validate_only: true,
         ..args.topics.request(Action::FailOver)
     };
@@ -233,19 +319,11 @@ pub(super) async fn failover(session: &mut Session<'_>, args: &Failover) -> Resu
     let before = session.survey().await?;
     let mut status = args.topics.status(&before)?;
     status.topics.retain(|it| !it.is_switched());
-    let is_copied = |it: &LinkedTopic| it.state == Phase::Copying.name() && it.is_current();
-    if !args.force
-        && !args.unfenced
-        && !status.topics.is_empty()
-        && status.topics.iter().all(is_copied)
-    {
-        let next = "`ottla link promote` loses nothing; --unfenced leaves the source alone, as in a rehearsal; --force fences it";
-        return Err(Failure::new(
-            Exit::Precondition,
-            format!("the source responds, or did so less than {CURRENT_MS} ms ago"),
-        )
-        .next(next)
-        .into());
+    let refusals = refusals(&status);
+    if let Some((why, next)) = refusals.first().filter(|_| !args.force && !args.unfenced) {
+        return Err(Failure::new(Exit::Precondition, printable(why))
+            .next(*next)
+            .into());
     }
     let mut plan = format!(
         "These topics lose what the source has taken in the last BEHIND-MS, which is at least LAG offsets:\n{}",
@@ -257,6 +335,13 @@ pub(super) async fn failover(session: &mut Session<'_>, args: &Failover) -> Resu
             .map_or("of unknown age".to_owned(), |it| format!("{it} ms old"));
         plan +=
             &format!("The offsets of groups are {age}, so their consumers can repeat records.\n");
+    }
+    let overruled = refusals
+        .into_iter()
+        .map(|(why, _)| why)
+        .filter(|_| args.force);
+    for risk in overruled.chain(risks(&status, args.keep_all)) {
+        plan += &lines!("risk: {risk}\n");
     }
     if args.consent.dry_run || args.consent.yes {
         tell!("{}", Lines(plan.trim_end()));
@@ -284,6 +369,17 @@ pub(super) async fn failover(session: &mut Session<'_>, args: &Failover) -> Resu
                 it.aborted_producers
             );
         }
+    }
+    let split = status
+        .topics
+        .iter()
+        .filter(|it| it.partitions.iter().any(|it| it.is_split));
+    let split = Vec::from_iter(split.map(|it| it.topic.clone()));
+    if !split.is_empty() {
+        tell!(
+            "warning: {} has commits whose other records may be missing; check the applications that write there",
+            some(&split)
+        );
     }
     tell!(
         "new records follow a gap of {FAILOVER_GAP} offsets; start the clients with this cluster's address"

@@ -7,10 +7,11 @@ import { numbers, Table } from "../parts/table.js";
 import { link } from "../router.js";
 
 /**
- * @typedef {{ topic: string, state: string, lag: number | null, behind_ms: number | null, has_direct_producers: boolean, failure: string | null }} Topic
+ * @typedef {{ topic: string, state: string, lag: number | null, behind_ms: number | null, has_direct_producers: boolean, is_deleted_at_source: boolean, failure: string | null }} Topic
  * @typedef {{ group: string, state: string, runs_at_source: boolean, waits_here: boolean }} Group
+ * @typedef {{ kind: string, name: string, by: string }} Fence
  * @typedef {{ name: string, state: string, copies: number, held_groups: number, source_cluster: string, offsets_age_ms: number | null,
- *   problems: string[], warnings: string[], topics: Topic[], groups: Group[] }} Link
+ *   problems: string[], warnings: string[], blockers: string[], fences: Fence[], topics: Topic[], groups: Group[] }} Link
  */
 
 /** @type {Record<string, string>} */
@@ -25,7 +26,14 @@ const TOPICS = [
   numbers("Only at the source", (it) => it.lag),
   numbers("Behind", (it) => it.behind_ms, duration),
   { title: "Producers at the source", kind: "minor", value: (it) => (it.has_direct_producers ? "Yes" : "No") },
-  { title: "Last promotion", kind: "clipped minor", value: (it) => it.failure },
+  { title: "Note", kind: "clipped", value: (it) => (it.is_deleted_at_source ? "The source has deleted the topic" : it.failure) },
+];
+
+/** @type {import("../parts/table.js").Column<Fence>[]} */
+const FENCES = [
+  { title: "Fenced at the source", kind: "name clipped", value: (it) => it.name },
+  { title: "Kind", value: (it) => it.kind },
+  { title: "By", value: (it) => it.by },
 ];
 
 /** @type {import("../parts/table.js").Column<Group>[]} */
@@ -53,10 +61,12 @@ function card(it) {
   };
   return html`${it.problems.map((text) => html`<${Notice} tone="bad" title=${`${it.name}: ${text}`} />`)}
     ${it.warnings.map((text) => html`<${Notice} tone="warn" title=${`${it.name}: ${text}`} />`)}
+    ${it.blockers.map((text) => html`<${Notice} tone="warn" title=${`${it.name} is not ready for a switch: ${text}`} />`)}
     <${Figures} of=${Object.entries(facts)} />
     <${Card} title=${`${it.name}, from the cluster ${it.source_cluster}`} tools=${state(it)}>
       <${Table} label=${`Topics of ${it.name}`} filter=${it.topics.length > 10 && "Filter topics"} columns=${TOPICS} rows=${it.topics}
         id=${(/** @type {Topic} */ row) => row.topic} empty=${html`<${Empty} icon="topics" title="No topic matches" />`} />
       ${it.groups.length > 0 && html`<${Table} label=${`Groups of ${it.name}`} columns=${GROUPS} rows=${it.groups} id=${(/** @type {Group} */ row) => row.group} />`}
+      ${it.fences.length > 0 && html`<${Table} label=${`Fences of ${it.name}`} columns=${FENCES} rows=${it.fences} id=${(/** @type {Fence} */ row) => `${row.kind} ${row.name}`} />`}
     <//>`;
 }

@@ -31,7 +31,7 @@ pub(super) fn write(text: &mut Text, sample: &Sample) {
         let ms = link
             .partitions
             .iter()
-            .map(|it| it.behind_ms)
+            .map(|it| it.behind_ms.max(it.unsettled_ms))
             .fold(0, i64::max);
         behind.add(labels, ms as f64 / 1e3);
     }
@@ -70,6 +70,9 @@ fn write_stewarded(text: &mut Text, image: &Image, links: &[(Labels, &LinkReport
     (text.gauge("ottla_link_offsets_age_seconds", help)).of_known(links, age);
     let help = "Things that the link cannot follow. `ottla link status` names them.";
     (text.gauge("ottla_link_warnings", help)).of(links, |it| it.warnings.len());
+    let help =
+        "What the regular check has found in the way of a switch. `ottla link check` names it.";
+    (text.gauge("ottla_link_blockers", help)).of(links, |it| it.blockers.len());
     let help = "Offsets that the source has taken after a promotion, and that this cluster lacks.";
     (text.gauge("ottla_link_left_offsets", help)).of(links, |link| {
         let promoted = topics(link).filter(|(_, it)| it.phase == Phase::Promoted);
@@ -90,7 +93,7 @@ fn state(image: &Image, report: &PartitionReport) -> &'static str {
         partition: PartitionIndex(report.partition),
     };
     match image.registration(id).and_then(|it| it.copy()) {
-        Some(linked) if !linked.progress.stopped.is_empty() => "stopped",
+        Some(linked) if !linked.progress.stopped.is_empty() && !linked.topic.is_gone => "stopped",
         _ if !report.problem.is_empty() || !report.refusal.is_empty() => "failing",
         _ if (0..=CURRENT_MS).contains(&report.behind_ms) => "current",
         _ => "behind",

@@ -171,6 +171,13 @@ groups:
         annotations:
           summary: "The link {{ $labels.link }} lags, or cannot follow its source."
           description: "Run `ottla link status {{ if match \"^-\" $labels.link }}-- {{ end }}{{ $labels.link }}`."
+      - alert: LinkIsNotReady
+        expr: max by (job, link) (ottla_link_blockers) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A switch with the link {{ $labels.link }} would not work."
+          description: "Run `ottla link check {{ if match \"^-\" $labels.link }}-- {{ end }}{{ $labels.link }}`."
       - alert: RecordsAfterPromotion
         expr: ottla_link_left_offsets > 0
         labels: {severity: critical}
