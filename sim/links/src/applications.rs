@@ -5,7 +5,7 @@
 //! | writers | write to `input` and to the compacted `table`, with and without idempotence |
 //! | scripts | write one record each to `input`, with a new producer, on both sides while the target forwards |
 //! | a teller | writes to `ledger` in slow transactions, and aborts some |
-//! | the group `copier` | copies `input` to `output`, exactly once |
+//! | the group `copier` | copies `input` to `output`, exactly once in most runs |
 //! | the group `audit` | reads `input`; its member at the target starts before that at the source stops |
 
 use client::{Producer, ProducerRecord, TopicPartition};
@@ -39,7 +39,10 @@ pub(crate) fn start(user: &User) {
     }
     if matches!(user.plan.ending, Ending::Promotion | Ending::Failover) {
         for side in [Side::Source, Side::Target] {
-            spawner.spawn("copier", copy(user.clone(), side));
+            match user.plan.copies_plainly {
+                true => spawner.spawn("copier", copy_plainly(user.clone(), side)),
+                false => spawner.spawn("copier", copy(user.clone(), side)),
+            };
             spawner.spawn("audit", audit(user.clone(), side));
         }
     }
@@ -214,6 +217,46 @@ async fn copy(user: User, side: Side) {
             if batch.commit_in(transaction).await.is_err() {
                 break;
             }
+        }
+        drop(member.close().await);
+    }
+}
+
+async fn copy_plainly(user: User, side: Side) {
+    user.until(|it| side == Side::Source || it.stage >= Stage::Switched)
+        .await;
+    let is_over = |user: &User| user.side_without_forwarding() != Some(side);
+    while !is_over(&user) {
+        user.sleep(200).await;
+        let client = user.client(side);
+        let producer = client.producer().expect("the options are valid");
+        let group = client.group("copier").from_earliest().manual_commit();
+        let mut member = group.subscribe([INPUT]).expect("the options are valid");
+        'member: while !is_over(&user) {
+            let records = match member.next_until(user.sleep(500)).await {
+                Ok(Some(batch)) => batch.to_vec(),
+                Ok(None) => continue,
+                Err(_) => break,
+            };
+            let mut deliveries = Vec::new();
+            for it in &records {
+                let result = ProducerRecord::new(OUTPUT, it.value.clone().unwrap_or_default());
+                deliveries.push(
+                    producer
+                        .send(result.partition(it.offset.0 as i32 % 2))
+                        .await,
+                );
+            }
+            for (delivery, it) in deliveries.into_iter().zip(&records) {
+                let Ok(delivery) = delivery else {
+                    break 'member;
+                };
+                if delivery.await.is_err() {
+                    break 'member;
+                }
+                user.board.lock().copied.insert(number(it.value.as_deref()));
+            }
+            drop(member.member().commit_positions().await);
         }
         drop(member.close().await);
     }

@@ -43,6 +43,7 @@ pub(crate) enum Blow {
     CutSites,
     JoinSites,
     KillSource,
+    ReviveSource,
     RestartSourceWithoutPower,
     SnapshotSource,
     RestoreSource,
@@ -83,11 +84,16 @@ pub(crate) struct Board {
     pub audit: Option<ItemState>,
     pub groups: usize,
     offset: i64,
+    pub drills: crate::drills::Notes,
     /// A topic has entered a phase since the faults last looked.
     pub has_new_phase: bool,
 }
 
 impl Board {
+    pub fn is_over(&self) -> bool {
+        self.is_done || self.violation.is_some()
+    }
+
     /// A node of the target has got new metadata.
     pub fn see(&mut self, image: &Image) {
         if image.position().0.0 <= self.offset {

@@ -12,6 +12,8 @@ use crate::{Ending, Verdict};
 const STEP_MS: u64 = 10;
 /// The storm ends then, even if the operator is not done.
 const STORM_MS_MAX: u64 = 70_000;
+/// Drills take longer, and their blows must still land.
+const DRILLS_MS_MAX: u64 = 600_000;
 const MS: u64 = 1_000_000;
 
 /// Runs faults until the topics have been switched for some seconds.
@@ -20,7 +22,11 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
     let mut below = |bound: u64| rng.next_u64() % bound;
     let (mut apart, mut dead, mut down) = (false, Vec::new(), Vec::new());
     let (mut next_ms, rest_ms, mut snapshot) = (4_000, 1_000 << below(4), None);
-    for now_ms in (0..STORM_MS_MAX).step_by(STEP_MS as usize) {
+    let limit_ms = match sites.plan.ending {
+        Ending::Drills => DRILLS_MS_MAX,
+        _ => STORM_MS_MAX,
+    };
+    for now_ms in (0..limit_ms).step_by(STEP_MS as usize) {
         sites.run_for(Duration::from_millis(STEP_MS))?;
         let mut board = board.lock();
         if board.stage == Stage::Quiet || board.violation.is_some() {
@@ -40,6 +46,7 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
                 });
             }
             Some(Blow::KillSource) => dead.clone_from(&sites.source),
+            Some(Blow::ReviveSource) => down.extend(dead.drain(..).map(|it| (now_ms, it))),
             Some(Blow::RestartSourceWithoutPower | Blow::SnapshotSource | Blow::RestoreSource) => {
                 let (world, node) = (&mut sites.world, sites.source[0]);
                 if world.is_running(node) {
@@ -74,7 +81,9 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
             }
         }
         // The end of another cut would join the sites for a moment.
-        let is_calm = sites.plan.ending == Ending::Deletion || sites.plan.is_restored && apart;
+        let is_calm = sites.plan.ending == Ending::Deletion
+            || sites.plan.is_restored && apart
+            || now_ms > 2 * STORM_MS_MAX;
         if now_ms >= next_ms && !is_calm {
             let ms = 50 + (below(1_000) << below(4));
             down.extend(strike(sites, ms, &mut below).map(|it| (now_ms + ms, it)));

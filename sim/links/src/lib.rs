@@ -12,6 +12,7 @@
 //! | `operator`, `applications` | the people and programs that use them |
 //! | `board` | what those have seen |
 //! | `oracles` | LK1 to LK6, which `docs/internals/links.md` states |
+//! | `drills` | an operator who rehearses, abandons, fails over and reverses, with LK7 and LK8 |
 
 mod plan;
 
@@ -20,6 +21,7 @@ mod sites;
 
 mod applications;
 mod board;
+mod drills;
 mod operator;
 mod oracles;
 
@@ -39,7 +41,7 @@ const HEALING_LIMIT_SECONDS: u64 = 180;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub plan: Plan,
-    /// `LK1` to `LK6`, or `run` if a process has panicked, or the work does not end.
+    /// `LK1` to `LK8`, or `run` if a process has panicked, or the work does not end.
     pub invariant: &'static str,
     pub detail: String,
 }
@@ -77,19 +79,31 @@ fn run(plan: Plan) -> Verdict<u64> {
     let board = Shared::default();
     let mut sites = Sites::start(plan, &board);
     let user = sites.user(&board);
-    sites
-        .world
-        .spawn(sites.users, "operator", operator::run(user.clone()));
+    match plan.ending {
+        Ending::Drills => sites
+            .world
+            .spawn(sites.users, "operator", drills::run(user.clone())),
+        _ => sites
+            .world
+            .spawn(sites.users, "operator", operator::run(user.clone())),
+    };
     faults::storm(&mut sites, &board)?;
     sites.heal();
     for _ in 0..HEALING_LIMIT_SECONDS {
-        if board.lock().is_done {
+        if board.lock().is_over() {
             break;
         }
         sites.run_for(Duration::from_secs(1))?;
         sites.start_all();
     }
     board.lock().violation.clone().map_or(Ok(()), Err)?;
+    if plan.ending == Ending::Drills {
+        let board = board.lock();
+        oracles::holds("run", board.is_done, || {
+            format!("the operator waits for {}", board.waits_for)
+        })?;
+        return Ok(sites.world.trace_hash());
+    }
     let logs = sites.world.block_on(sites.users, oracles::read(user));
     let logs = logs.map_err(|it| ("run", it.to_string()))?;
     oracles::check(&plan, &board.lock(), &logs?)?;

@@ -20,7 +20,17 @@ const SETTLING_MS: u64 = 8_000;
 
 pub(crate) async fn run(user: User) {
     let (plan, mut below) = (user.plan, user.dice("operator", 0));
-    user.create_topics().await;
+    let topics =
+        TOPICS.map(
+            |(name, partitions)| match NewTopic::new(name).partitions(partitions) {
+                topic if name == TABLE => topic
+                    .config("cleanup.policy", "compact")
+                    .config("segment.ms", "500")
+                    .config("min.cleanable.dirty.ratio", "0"),
+                topic => topic,
+            },
+        );
+    user.create_topics(&topics).await;
     applications::start(&user);
     user.sleep(500 + below(4_000)).await;
     let settings = [
@@ -62,6 +72,7 @@ pub(crate) async fn run(user: User) {
             user.strike(Blow::RestartSourceWithoutPower).await;
             user.sleep(below(5_000)).await;
         }
+        Ending::Drills => unreachable!("the drills have their own operator"),
         Ending::Deletion => {
             user.overtake().await;
             user.promote(&mut below).await;
@@ -98,32 +109,22 @@ fn has_read_all(board: &Board) -> bool {
 }
 
 impl User {
-    async fn wait(&self, what: &str, is_wanted: impl Fn(&Board) -> bool) {
+    pub async fn wait(&self, what: &str, is_wanted: impl Fn(&Board) -> bool) {
         what.clone_into(&mut self.board.lock().waits_for);
         self.until(is_wanted).await;
     }
 
-    async fn strike(&self, blow: Blow) {
+    pub async fn strike(&self, blow: Blow) {
         self.board.lock().blow = Some(blow);
         self.sleep(20).await;
     }
 
-    async fn create_topics(&self) {
-        let topics =
-            TOPICS.map(
-                |(name, partitions)| match NewTopic::new(name).partitions(partitions) {
-                    topic if name == TABLE => topic
-                        .config("cleanup.policy", "compact")
-                        .config("segment.ms", "500")
-                        .config("min.cleanable.dirty.ratio", "0"),
-                    topic => topic,
-                },
-            );
+    pub async fn create_topics(&self, topics: &[NewTopic]) {
         loop {
             let created = self
                 .client(Side::Source)
                 .admin()
-                .create_topics(&topics, false)
+                .create_topics(topics, false)
                 .await;
             let is_there = |error: Option<&client::Error>| {
                 error.is_none_or(|it| it.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS))

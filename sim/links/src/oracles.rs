@@ -18,7 +18,7 @@ const POLLS_MAX: usize = 300;
 pub(crate) struct Log {
     start: i64,
     all: BTreeMap<i64, usize>,
-    committed: BTreeMap<i64, usize>,
+    pub committed: BTreeMap<i64, usize>,
 }
 
 /// Each partition at the source and at the target.
@@ -38,7 +38,7 @@ pub(crate) async fn read(user: User) -> Verdict<Logs> {
     Ok(logs)
 }
 
-async fn read_log(user: &User, side: Side, at: &TopicPartition) -> Verdict<Log> {
+pub(crate) async fn read_log(user: &User, side: Side, at: &TopicPartition) -> Verdict<Log> {
     let failed =
         |error: client::Error| ("run", format!("{at} cannot be read at {side:?}: {error}"));
     let mut log = Log::default();
@@ -107,7 +107,11 @@ async fn read_log(user: &User, side: Side, at: &TopicPartition) -> Verdict<Log> 
     Ok(log)
 }
 
-fn holds(invariant: &'static str, is_true: bool, what: impl FnOnce() -> String) -> Verdict {
+pub(crate) fn holds(
+    invariant: &'static str,
+    is_true: bool,
+    what: impl FnOnce() -> String,
+) -> Verdict {
     is_true.then_some(()).ok_or_else(|| (invariant, what()))
 }
 
@@ -154,7 +158,7 @@ pub(crate) fn check(plan: &Plan, board: &Board, logs: &Logs) -> Verdict {
     })?;
     match plan.ending {
         Ending::Promotion | Ending::Failover => groups(plan, board, logs),
-        Ending::Loss | Ending::Deletion => Ok(()),
+        Ending::Loss | Ending::Deletion | Ending::Drills => Ok(()),
     }
 }
 

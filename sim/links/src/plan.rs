@@ -12,6 +12,8 @@ pub enum Ending {
     Loss,
     /// The source deletes records before they are copied. The operator accepts that, and promotes.
     Deletion,
+    /// The operator rehearses, abandons, fails over and reverses, several times.
+    Drills,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub struct Plan {
     pub is_restored: bool,
     /// Many short-lived producers write on both sides while the target forwards.
     pub has_scripts: bool,
+    /// The group `copier` uses no transactions, so nothing ties its offsets to its results.
+    pub copies_plainly: bool,
 }
 
 impl Plan {
@@ -39,7 +43,8 @@ impl Plan {
         let mut rng = World::new(seed, Profile::calm()).stream("plan", 0);
         let mut one_in = |count: u64| rng.next_u64().is_multiple_of(count);
         let ending = match seed % 10 {
-            0..6 => Ending::Promotion,
+            0..4 => Ending::Promotion,
+            4..6 => Ending::Drills,
             6..8 => Ending::Failover,
             8 => Ending::Loss,
             _ => Ending::Deletion,
@@ -54,13 +59,14 @@ impl Plan {
                 3
             },
             target_nodes: if one_in(3) { 1 } else { 3 },
-            is_like_kafka: one_in(2),
+            is_like_kafka: one_in(2) && (ending != Ending::Drills || seed % 20 == 4),
             forwards: (!one_in(3) || has_scripts)
                 && matches!(ending, Ending::Promotion | Ending::Failover),
             has_stragglers: one_in(2),
             spares_source: one_in(4),
             is_restored: one_in(2) && ending == Ending::Loss,
             has_scripts,
+            copies_plainly: seed % 20 == 7,
         }
     }
 }

@@ -12,9 +12,8 @@ use broker::{
 use channel::{Credentials, Dialer};
 use client::ClientOptions;
 use futures_util::future::BoxFuture;
-use metadata::links::Definition;
-use protocol::Str;
 use protocol::ottla_describe_links_response::LinkReport;
+use protocol::{OttlaAlterLinkRequest, OttlaInspectLinkRequest, OttlaInspectLinkResponse};
 use security::Secret;
 use security::authorizer::Authorizer;
 use security::sasl::Mechanism;
@@ -178,7 +177,7 @@ fn config(plan: &Plan, side: Side, node_id: BrokerId, host: &str) -> BrokerConfi
             .map(|(id, host)| (id, (host, NODES.1)))
             .collect();
     }
-    if plan.is_like_kafka {
+    if plan.is_like_kafka || plan.ending == Ending::Drills {
         config.security = with_acls();
     }
     if (side, plan.ending) == (Side::Source, Ending::Loss) {
@@ -219,8 +218,12 @@ async fn run(env: SimEnv, config: BrokerConfig, plan: Plan, side: Side, board: S
     let runner = Arc::new(link::Runner::new(&env, Arc::new(Addresses)));
     let links: Option<Arc<dyn LinkRunner>> = match side {
         Side::Source if plan.is_like_kafka => None,
-        Side::Source => Some(runner),
-        Side::Target => Some(Arc::new(Watched { runner, board })),
+        _ => Some(Arc::new(Watched {
+            runner,
+            board,
+            side,
+            ending: plan.ending,
+        })),
     };
     let process = Process {
         links,
@@ -245,6 +248,8 @@ impl link::Sources for Addresses {
 struct Watched {
     runner: Arc<link::Runner>,
     board: Shared,
+    side: Side,
+    ending: Ending,
 }
 
 impl LinkRunner for Watched {
@@ -253,7 +258,13 @@ impl LinkRunner for Watched {
         let watching = async move {
             while images.changed().await.is_ok() {
                 let image = images.borrow_and_update().clone();
-                self.board.lock().see(&image);
+                match (self.ending, self.side) {
+                    (Ending::Drills, side) => {
+                        crate::drills::see(&mut self.board.lock(), side, image)
+                    }
+                    (_, Side::Target) => self.board.lock().see(&image),
+                    (_, Side::Source) => {}
+                }
             }
         };
         Box::pin(async { _ = env::race(watching, running).await })
@@ -262,10 +273,25 @@ impl LinkRunner for Watched {
     fn preview(
         &self,
         host: Arc<dyn LinkHost>,
-        name: Str,
-        definition: Definition,
+        request: OttlaAlterLinkRequest,
     ) -> BoxFuture<'_, Result<Preview, String>> {
-        self.runner.preview(host, name, definition)
+        self.runner.preview(host, request)
+    }
+
+    fn vet(
+        &self,
+        host: Arc<dyn LinkHost>,
+        request: OttlaAlterLinkRequest,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        self.runner.vet(host, request)
+    }
+
+    fn inspect(
+        &self,
+        host: Arc<dyn LinkHost>,
+        request: OttlaInspectLinkRequest,
+    ) -> BoxFuture<'_, Result<OttlaInspectLinkResponse, String>> {
+        self.runner.inspect(host, request)
     }
 
     fn forward(&self, produce: Produce) {

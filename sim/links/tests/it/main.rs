@@ -23,8 +23,9 @@ fn assert_found(bug: &str, invariant: &str, first: u64) {
 
 #[test]
 fn each_ending_keeps_all_invariants() {
-    // In 28, the source is restored. In 2067, a failover skips the offset of a forwarded batch.
-    for seed in [3, 8, 9, 28, 2067] {
+    // In 28, the source is restored. In 37, a group moves while a failover begins.
+    // In 1354, the results of a group come before it is held. In 2067, a failover skips the offset of a forwarded batch.
+    for seed in [3, 8, 9, 28, 37, 1354, 2067] {
         check(seed).unwrap_or_else(|it| panic!("{it}"));
     }
 }
@@ -36,7 +37,7 @@ fn a_seed_gives_the_same_run() {
 
 #[test]
 fn a_copy_that_misses_a_loss_or_a_deletion_breaks_lk1() {
-    assert_found("link-never-compares-the-logs", "LK1", 18);
+    assert_found("link-never-compares-the-logs", "LK1", 28);
     assert_found("link-compares-only-epochs", "LK1", 28);
     assert_found("link-skips-deleted-records", "LK1", 9);
 }
@@ -60,11 +61,23 @@ fn an_early_switch_breaks_lk4() {
 fn wrong_offsets_break_lk5() {
     assert_found("link-moves-a-group-with-old-offsets", "LK5", 1);
     assert_found("link-moves-a-group-that-still-runs", "LK5", 12);
-    assert_found("link-applies-offsets-before-the-results", "LK5", 207);
+    assert_found("link-applies-offsets-before-the-results", "LK5", 307);
 }
 
 #[test]
 fn an_open_transaction_breaks_lk6() {
     assert_found("link-promotes-an-open-transaction", "LK6", 2);
     assert_found("link-fails-over-with-an-open-transaction", "LK6", 7);
+}
+
+#[test]
+fn a_fence_that_is_not_due_breaks_lk7() {
+    assert_found("link-fences-in-a-rehearsal", "LK7", 4);
+    assert_found("link-leaves-the-fence-of-a-group", "LK7", 34);
+}
+
+#[test]
+fn a_failover_beyond_the_recovery_point_breaks_lk8() {
+    assert_found("link-fails-over-with-half-a-transaction", "LK8", 5);
+    assert_found("link-fails-over-with-older-offsets", "LK8", 5);
 }
