@@ -133,7 +133,7 @@ class Move:
         return f"{len(self.orders)} orders were billed once"
 
     def link(self):
-        _, copy, forward, promote = blocks("With a link", "console")
+        _, copy, forward, check, promote = blocks("With a link", "console")
         self.order(self.old, 100)
         self.bill(self.old, leaving=30)
         self.type_in(copy)
@@ -142,12 +142,14 @@ class Move:
         self.expect_same("acl list")
         self.type_in(forward)
         self.bill(self.new, leaving=5)
+        self.type_in(check)
         self.type_in(promote)
         self.expect_copied()
         expect("offsets", *[it.run("consume", "orders", "--until-end", "--read-uncommitted", "-p", 0, "-f", r"%o %v\n") for it in (self.new, self.old)])
         if self.old.ask("acl list") != self.new.ask("acl list"):
             # Only the source has the fences.
-            self.old.run("acl", "delete", "*", "--yes")
+            for principal in {it["principal"] for it in self.old.ask("acl list") if it not in self.new.ask("acl list")}:
+                self.old.run("acl", "delete", principal, "--yes")
 
     def backup(self):
         first, last = blocks("With a pause", "console")

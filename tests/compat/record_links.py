@@ -35,14 +35,18 @@ def record(folder, old, new):
     # The file stays behind, so whoever opens the archive connects to nothing.
     (folder / "links").mkdir()
     (folder / "links" / "old.properties").write_text(f"bootstrap.servers={old}\n")
-    for line in "create old --topics .*", "status old --wait", "promote old orders", "failover old lost --unfenced --yes", "move-group old moved":
+    run(old, "user create bob")
+    for line in "create old --topics .*", "status old --wait", "promote old orders", "move-group old moved":
         run(new, f"link {line}")
+    # The recovery point needs a moment for this transaction, so the failover discards it.
+    run(old, "produce lost -p 0 --txn writer", "unsettled\n")
+    run(new, "link failover old lost --unfenced --yes")
     run(new, "produce lost -p 0", "after the gap\n")
     commands = [f"consume {topic} -p {it} -o :end --read-committed" for topic in ("orders", "lost", "copied") for it in (0, 1)]
-    expected = [{"command": it, "rows": run(new, it)} for it in [*commands, "quota describe", "group describe"]]
+    expected = [{"command": it, "rows": run(new, it)} for it in [*commands, "quota describe", "group describe", "user list"]]
     link = run(new, "link status old")[0]
     topics = [{key: it[key] for key in ("topic", "state")} for it in link["topics"]]
-    kept = {key: link[key] for key in ("name", "source_cluster", "settings", "groups")}
+    kept = {key: link[key] for key in ("name", "source_cluster", "settings", "groups", "fences")}
     return [*expected, {"command": "link list", "rows": [{**kept, "topics": topics}]}]
 
 

@@ -119,6 +119,7 @@ fn a_cluster_with_committed_ends_after_a_clean_stop() {
 #[test]
 fn a_link_opens_after_a_kill() {
     opens_whole("links-1/one-killed");
+    opens_whole("links-2/one-killed");
 }
 
 #[test]

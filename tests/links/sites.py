@@ -9,9 +9,7 @@ import threading
 from pathlib import Path
 
 import ledger
-import run as clients
 from nodes import LIMIT, OTHER_CLUSTER_ID, Cluster, Node, expect, ottla, until
-from support import jvm
 from support.broker import ROOT, binary
 from tools import Wrong
 
@@ -36,17 +34,6 @@ def page(name):
 
 def blocks(text, language):
     return re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
-
-
-def ecosystem_jars():
-    """Kafka Streams, with the word count of tests/ecosystem."""
-    pom, job = jvm.PEERS / "pom.xml", HERE.parent / "ecosystem" / "WordCount.java"
-
-    def build(folder):
-        clients.download_jars(pom, folder, "ecosystem")
-        clients.run(["javac", "-proc:none", "-d", folder, "-cp", f"{folder}/*", job])
-
-    return clients.cached("ecosystem", [pom, job], build)
 
 
 def says(text, *parts):
@@ -89,9 +76,9 @@ class Member(threading.Thread):
 class Sites:
     """A story gets one, and calls `found`."""
 
-    def __init__(self, name, kind):
+    def __init__(self, name, kind, is_sample=False):
         self.old, self.new = Cluster(f"links-{name}-old", kind), Cluster(f"links-{name}-new")
-        self.is_kafka = kind is not Node
+        self.is_kafka, self.is_sample = kind is not Node, is_sample
         self.cleanup = contextlib.ExitStack()
 
     def add(self, size=1, settings=()):

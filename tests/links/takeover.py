@@ -2,9 +2,8 @@
 
 import itertools
 import random
-import subprocess
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import ledger
@@ -14,14 +13,13 @@ from sites import (
     AUTHORIZER,
     HERE,
     Member,
-    ecosystem_jars,
     flows,
     produce,
     records,
     says,
     stop,
 )
-from support import jvm
+from words import count_words, expect_counts
 
 # The first is promoted without a fault, to measure how long producers wait.
 LEDGERS = ["calm", "ledger"]
@@ -45,7 +43,7 @@ class Takeover:
             "librdkafka": clients.python(HERE.parent / "cluster" / "producer.py")[0],
         }
         self.consumers = {"java": clients.java(HERE / "Audit.java")[0], "librdkafka": clients.python(HERE / "audit.py")[0]}
-        self.jars, self.words, self.rows = ecosystem_jars(), Counter(), {}
+        self.words, self.rows = Counter(), {}
         sites.add(3)
         for node in sites.old.nodes.values():
             node.settings += ACLS
@@ -57,18 +55,6 @@ class Takeover:
 
     def members(self, cluster):
         return [self.sites.own(Member(command, cluster, "ledger", f"audit-{client}")) for client, command in self.consumers.items()]
-
-    def count_words(self, cluster):
-        folder = cluster.nodes[1].folder.parent
-        settings = [f"bootstrap.servers={cluster.bootstrap}", "application.id=words", "processing.guarantee=exactly_once_v2", "replication.factor=3"]
-        # Without the cache each word has a record for each count, so no two errors can cancel out.
-        settings += ["statestore.cache.max.bytes=0", "consumer.session.timeout.ms=10000", "commit.interval.ms=500", f"state.dir={folder}/state"]
-        (folder / "words.properties").write_text("\n".join(settings))
-        subprocess.run(["rm", "-rf", folder / "state"], check=True)
-        with open(folder / "words.log", "wb") as log:
-            app = subprocess.Popen([*jvm.command("WordCount", self.jars / "*", self.jars), folder / "words.properties"], stdout=log, stderr=log)
-        self.sites.cleanup.callback(app.kill)
-        return app
 
     def feed(self, cluster):
         paths = ["/".join(random.choices("abcdefghij", k=3)) for _ in range(300)]
@@ -96,7 +82,7 @@ class Takeover:
         sites, old, new = self.sites, self.old, self.new
         old.ask(f"topic create {' '.join(LEDGERS)} paths counts -p 3")
         old.ask("topic create table -p 1 -c cleanup.policy=compact -c segment.ms=100 -c min.cleanable.dirty.ratio=0")
-        before, members, app = self.writers(old, "old"), self.members(old), self.count_words(old)
+        before, members, app = self.writers(old, "old"), self.members(old), count_words(self.sites, old)
         until("compaction", lambda: self.feed(old) or len(records(old, "table")) < self.words.total() // 3 - 300)
         until("counts", lambda: records(old, "counts", "--read-committed"))
         sites.link()
@@ -125,7 +111,7 @@ class Takeover:
             until("the fence", lambda: promotion.done() or any("ledger" in str(it) for it in old.ask("acl list")))
             self.strike(after)
             promotion.result()
-        self.count_words(new)
+        count_words(self.sites, new)
         self.strike(after, new)
         stop([it for _, it in after])
         total = self.audit(before + after, members, successors)
@@ -145,14 +131,7 @@ class Takeover:
             until("a group to have read all", lambda first=first, second=second: logs["ledger"].keys() <= {*first.read, *second.read})
             expect("committed records that were read again", [at for at in second.read if at[1] < first.committed[at[0]]][:5], [])
 
-        def counts():
-            found = defaultdict(list)
-            for _, rest in sorted(records(self.new, "counts", "--read-committed").items()):
-                found[rest.split(" ")[1]].append(int(rest.split(" ")[2]))
-            return found
-
-        until("all counts", lambda: sum(map(len, counts().values())) >= self.words.total())
-        expect("words with a wrong count", [word for word, found in counts().items() if found != list(range(1, self.words[word] + 1))], [])
+        expect_counts(self.new, self.words)
         expect("the compacted topic", dict(it.split(" ")[1:] for _, it in sorted(records(self.new, "table").items())), self.rows)
         return sum(map(len, logs.values()))
 
