@@ -85,7 +85,7 @@ class Takeover:
         before, members, app = self.writers(old, "old"), self.members(old), count_words(self.sites, old)
         until("compaction", lambda: self.feed(old) or len(records(old, "table")) < self.words.total() // 3 - 300)
         until("counts", lambda: records(old, "counts", "--read-committed"))
-        sites.link()
+        sites.link("--skip", "acls")
         self.strike(before, old)
         sites.status("--wait")
         says(new.run("link", "promote", "old", "calm", "--allow-everyone", code=7), "still has producers at the source")
