@@ -116,6 +116,9 @@ def settings_that_java_ignores_are_warnings(broker: Broker) -> None:
     assert body["error_count"] == 0 and set(warnings) == {"batch.sise", "api.token"} and "batch.size?" in warnings["batch.sise"][0], warnings
     assert PASSWORD not in json.dumps([body, worker.put("old", config)])
     until("the warning in the log", lambda: "batch.sise" in worker.log.read_text())
+    for password, is_masked in (PASSWORD, True), ("${env:PASSWORD}", False):
+        body = worker.call("PUT", "/connector-plugins/PostgresSink/config/validate", {"database.password": password})[1]
+        assert ("Responses mask the secret in database.password" in json.dumps(body)) == is_masked and PASSWORD not in json.dumps(body), password
     for name in "transform", "producer.override.sasl.mechanism":
         assert worker.call("PUT", "/connectors/old/config", config | {name: "a"})[0] == 400, name
 

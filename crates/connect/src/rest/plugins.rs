@@ -107,7 +107,14 @@ pub(super) async fn validate<E: Env>(shared: &Shared<E>, class: &str, body: &[u8
             .map(|it| &it.message)
             .collect();
         let warnings = notes.iter().filter(|it| it.setting == *name);
-        let warnings = Vec::from_iter(warnings.map(|it| &it.message));
+        let mut warnings = Vec::from_iter(warnings.map(|it| it.message.clone()));
+        if (layout.config.get(name))
+            .is_some_and(|sent| value.as_ref().is_some_and(|shown| shown != sent))
+        {
+            warnings.push(format!(
+                "Responses mask the secret in {name}. For a tool that compares them with its request, as Terraform does, write the secret as ${{env:NAME}} or ${{file:PATH:KEY}}."
+            ));
+        }
         let choices = setting.map_or(&[][..], |it| it.choices);
         let mut entry = json!({
             "definition": describe(name, setting.unwrap_or(&Setting::string("", ""))),
