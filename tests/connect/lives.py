@@ -114,7 +114,7 @@ class Stage:
             life.commit_slowly()
             life.log.append(f"-- {event}")
             if event != "wait":
-                life.interrupt()
+                life.may_copy_again("its snapshot is interrupted")
             if event in ("restore the disk", "promote the saved disk"):
                 life.excuses.append(event)
         match event:

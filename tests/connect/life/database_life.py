@@ -236,7 +236,7 @@ class Life:
         return "source" not in self.held and any(it["offset"].get("name") == f"public.{table}" for it in offsets)
 
     def is_deferrable(self, table: Table) -> bool:
-        return bool(self.sql(f"SELECT 1 FROM pg_index WHERE indrelid = '{table}'::regclass AND NOT indimmediate"))
+        return bool(self.sql(f"SELECT 1 FROM pg_index WHERE indrelid = to_regclass('{table}') AND NOT indimmediate"))
 
     def publish(self, name: str) -> list[str]:
         return [f"ALTER PUBLICATION p ADD TABLE {name}"] if self.scope == "listed" else []
@@ -252,13 +252,10 @@ class Life:
         unproven = f"relispartition AND {self.via_root} OR reltoastrelid = 0 AND oid NOT IN (SELECT prrelid FROM pg_publication_rel)"
         self.may_look_replaced |= bool(self.sql(f"SELECT 1 FROM pg_class WHERE {leaves} AND ({unproven})"))
 
-    def touch_all(self) -> None:
+    def may_copy_again(self, why: str) -> None:
+        """Without an event for a truncation, the topic of a table without a key then has rows twice."""
         if not self.truncates and any(not it.has_key for it in self.tables()):
-            self.excuses.append("a table without a key has other values")
-
-    def interrupt(self) -> None:
-        if not self.truncates and any(not it.has_key for it in self.tables()):
-            self.excuses.append("the snapshot of a table without a key may be interrupted")
+            self.excuses.append(f"a table without a key may be copied again: {why}")
 
     def write_slowly(self, sql: str) -> None:
         with contextlib.suppress(RuntimeError):
@@ -313,6 +310,7 @@ class Life:
     def expire(self, name: str) -> None:
         """Deletes the records of a table, as retention does."""
         self.end_lake()
+        self.may_copy_again("the sink lacks records")
         for table in self.tables():
             if name in (table.name, table.parent) and self.is_shown(table):
                 self.on_topic("trim", table, "--before", "end", "--yes", "--force")

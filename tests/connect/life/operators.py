@@ -15,7 +15,7 @@ def hold(life, rng, _):
 
 @step(2, needs_key=False, migrates=False)
 def end_sessions(life, rng, _):
-    life.interrupt()
+    life.may_copy_again("its snapshot is interrupted")
     return "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'ottla-connect'"
 
 

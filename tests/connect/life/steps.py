@@ -246,7 +246,7 @@ def rename_key(life, rng, table):
 @step(2)
 def change_enum(life, rng, _):
     label = life.sql("SELECT (enum_range(NULL::mood))[1]")[0]
-    life.touch_all()
+    life.may_copy_again("it has other values")
     return f"ALTER TYPE mood {rng.choice([f'RENAME VALUE $${label}$$ TO', 'ADD VALUE'])} 'm{rng.randrange(1000)}'"
 
 
@@ -331,7 +331,7 @@ def hide_changes(life, rng, table):
 @step(2, dark=True)
 def replace_key(life, rng, table):
     life.application.may_be_refused = True
-    keys = life.sql(f"SELECT conname FROM pg_constraint WHERE conrelid = '{table}'::regclass AND contype = 'p'")
+    keys = life.sql(f"SELECT conname FROM pg_constraint WHERE conrelid = to_regclass('{table}') AND contype = 'p'")
     drop = "".join(f"DROP CONSTRAINT {it}, " for it in keys)
     changes = [f"ALTER {table.id} TYPE {table.columns[table.id]} USING {table.id} + 1000", f"{drop}ADD PRIMARY KEY ({', '.join([table.id, *table.others[:1]])})"]
     return f"ALTER TABLE {table} {rng.choice(changes)}"
