@@ -211,12 +211,17 @@ class Life:
 
     def drop_database(self) -> None:
         def is_dropped() -> bool:
-            with contextlib.suppress(RuntimeError):
+            # A session that creates a slot waits for the open transactions of all lives, even if its client has gone.
+            self.copy(f"SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE database = '{self.name}'")
+            try:
                 self.copy(f"DROP DATABASE IF EXISTS {self.name} (FORCE)")
-                return True
-            return False
+            except RuntimeError as error:
+                if "replication slot" not in str(error):
+                    raise
+                return False
+            return True
 
-        until("the database to be dropped", is_dropped)
+        until(f"the slot of {self.name} to be free", is_dropped)
 
     # The steps use the rest.
 
