@@ -232,6 +232,18 @@ def partitions_and_rare_keys_can_have_the_definitions_of_their_source(server: Po
         assert server.sql(pair.copy, "INSERT INTO whole DEFAULT VALUES RETURNING id") == ["2"]
 
 
+def the_partitions_of_a_copy_follow_the_columns_of_their_source(server: Postgres, broker: Broker, worker: Worker) -> None:
+    tables = """CREATE TABLE whole (id int, share int, n int, PRIMARY KEY (id, share)) PARTITION BY LIST (share);
+        CREATE TABLE odd PARTITION OF whole FOR VALUES IN (1); CREATE TABLE even PARTITION OF whole FOR VALUES IN (2);"""
+    with Pair(server, broker, worker, "parted", tables + "INSERT INTO whole VALUES (1, 1, 1), (2, 2, 2)", tables) as pair:
+        pair.start_source("odd", "even")
+        pair.start_sink("odd", "even")
+        pair.is_equal("whole")
+        for change in "ADD note text DEFAULT 'none'", "ALTER n TYPE bigint; UPDATE whole SET n = n + 10 ^ 12", "RENAME id TO number":
+            pair.change(f"ALTER TABLE whole {change}; UPDATE whole SET n = n + 1")
+            pair.is_equal("whole")
+
+
 def a_copy_stops_if_row_security_could_hide_its_rows(server: Postgres, broker: Broker, worker: Worker) -> None:
     tables = """CREATE USER tenant PASSWORD 'made-up'; GRANT CREATE ON SCHEMA public TO tenant; CREATE TABLE t (id int PRIMARY KEY); GRANT ALL ON t TO tenant;
         ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY reads ON t FOR SELECT USING (true); CREATE POLICY adds ON t FOR INSERT WITH CHECK (true)"""
@@ -377,6 +389,7 @@ SLOW_STORIES = [
     a_copy_stops_if_compaction_can_have_removed_its_deletes,
     a_snapshot_can_overtake_changes_of_a_unique_value,
     partitions_and_rare_keys_can_have_the_definitions_of_their_source,
+    the_partitions_of_a_copy_follow_the_columns_of_their_source,
     a_copy_stops_if_row_security_could_hide_its_rows,
     outdated_rows_make_room_in_each_kind_of_index,
     a_copy_with_older_rows_is_replaced_or_named,

@@ -34,6 +34,7 @@ pub(super) enum Step {
         from: Vec<String>,
     },
     Retype {
+        root: String,
         column: String,
         from: String,
         to: Retyping,
@@ -112,7 +113,12 @@ impl Evolution {
             };
             if stored.modifier >= 0 || to != Retyping::Widen(stored.cast.clone()) {
                 let (column, from) = (column.to_owned(), stored.cast.clone());
-                return Ok(Some(Step::Retype { column, from, to }));
+                return Ok(Some(Step::Retype {
+                    root: table.root.clone(),
+                    column,
+                    from,
+                    to,
+                }));
             }
         }
         let key = Vec::from_iter(demand.key.iter().filter_map(|it| columns[*it]));
@@ -211,7 +217,12 @@ impl Evolution {
                     false => owner(failure),
                 })
             }
-            Step::Retype { column, from, to } => {
+            Step::Retype {
+                root,
+                column,
+                from,
+                to,
+            } => {
                 let mut leave = |kind: &String| {
                     self.left
                         .insert((table.clone(), column.clone(), kind.clone()))
@@ -220,7 +231,7 @@ impl Evolution {
                 if let Retyping::Convert { wanted, .. } = &to {
                     leave(wanted);
                 }
-                match retype(session, table, &column, &from, to).await {
+                match retype(session, &root, &column, &from, to).await {
                     Ok(()) => return Ok(None),
                     Err(failure) if failure.is_retriable() || failure.code().is_empty() => {
                         Err(failure)
@@ -331,7 +342,7 @@ fn add(demand: &Demand<'_>, table: &Table, fields: &[&Field]) -> Result<Step> {
     }
     Ok(Step::Alter(format!(
         "ALTER TABLE {} {}",
-        demand.name.quoted,
+        table.root,
         parts.join(", ")
     )))
 }
@@ -362,7 +373,7 @@ fn rename_key(
                 let new = identifier(&demand.options.naming.new_name(&field.name)?);
                 sql += &format!(
                     "ALTER TABLE {} RENAME {} TO {new};",
-                    demand.name.quoted,
+                    table.root,
                     identifier(old)
                 );
             }

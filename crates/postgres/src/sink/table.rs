@@ -27,6 +27,8 @@ pub(super) struct Table {
     /// Whether a foreign key refers to it.
     pub is_referenced: bool,
     pub can_truncate: bool,
+    /// The quoted name of the table whose definition has its columns: its own, or that of the root of a partition.
+    pub root: String,
     /// Its `relkind`.
     kind: String,
     /// A trigger of a user, also on a partition.
@@ -80,7 +82,8 @@ impl Table {
             "SELECT relkind, obj_description(c.oid, 'pg_class') = {}, has_table_privilege(c.oid, 'TRUNCATE') AND relkind IN ('r', 'p'), \
                EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique), \
                EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND (indisexclusion OR NOT indimmediate)), \
-               is_referenced, has_triggers, trigger, has_parameter_privilege('session_replication_role', 'SET'), row_security_active(c.oid) \
+               is_referenced, has_triggers, trigger, has_parameter_privilege('session_replication_role', 'SET'), row_security_active(c.oid), \
+               CASE WHEN relispartition THEN pg_partition_root(c.oid) END \
              FROM pg_class c, LATERAL ( \
                SELECT bool_or(confrelid = tgrelid) AS is_referenced, bool_or(tgenabled = 'O') AS has_triggers, \
                  min(tgname::text) FILTER (WHERE tgenabled = 'O' AND NOT tgisinternal) AS trigger \
@@ -103,6 +106,7 @@ impl Table {
             trigger: row.optional(7).map(str::to_owned),
             is_granted_to_skip: row.is_true(8),
             hides_rows: row.is_true(9),
+            root: row.optional(10).unwrap_or(quoted).to_owned(),
             ..Table::default()
         };
         let sql = format!(
