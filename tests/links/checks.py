@@ -2,8 +2,9 @@
 
 import json
 import shutil
+import subprocess
 
-from nodes import expect, free_port, ottla, until
+from nodes import binary, expect, free_port, ottla, until
 from sites import AUTHORIZER, produce, records, says
 
 OPEN = [AUTHORIZER, "allow.everyone.if.no.acl.found=true", "super.users=User:ANONYMOUS"]
@@ -122,6 +123,25 @@ def abandoned(sites):
     produce(old, "backlog", ["new"])
     new.run("link", "create", "recent", "--source", old.bootstrap, "--topics", "backlog", "--start", "-1h")
     until("the new record alone", lambda: list(records(new, "backlog")) == [(0, 5)])
+
+
+def reversed_early(sites):
+    """The topics go back before their group has followed them."""
+    old, new = sites.found()
+    old.ask("topic create orders -p 1")
+    produce(old, "orders", range(10))
+    sites.link()
+    with subprocess.Popen([binary(), "consume", "orders", "-g", "billing", "--from-beginning", "-b", old.bootstrap], stdout=subprocess.PIPE, text=True) as member:
+        try:
+            expect("the last record", [member.stdout.readline() for _ in range(10)][-1], "9\n")
+            until("the group", lambda: any(it["runs_at_source"] for it in sites.status()["groups"]))
+            sites.promote("--all")
+            produce(new, "orders", ["later"])
+            says(new.run("link", "reverse", "old", "--yes", code=7), "billing has not moved")
+        finally:
+            member.terminate()
+    new.run("link", "reverse", "old", "--yes")
+    expect("the next record at the primary", old.run("consume", "orders", "-g", "billing", "-n", 1).split(), ["later"])
 
 
 def changed_after_failover(sites):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
 import run as clients
-from checks import abandoned, changed_after_failover, differences
+from checks import abandoned, changed_after_failover, differences, reversed_early
 from detours import chained, cramped, grown, hidden, restored
 from failover import failover
 from nodes import KafkaNode, Node
@@ -26,7 +26,7 @@ from words import counted
 
 # Each with its source.
 SOURCES = dict.fromkeys([changes, groups, secured, restored, grown, hidden, abandoned, takeover], KafkaNode)
-SOURCES |= dict.fromkeys([parts, chained, cramped, differences, changed_after_failover, failover, counted], Node)
+SOURCES |= dict.fromkeys([parts, chained, cramped, differences, reversed_early, changed_after_failover, failover, counted], Node)
 STORIES = {it.__name__: (it, kind) for it, kind in SOURCES.items()}
 # The sample runs in two lanes, because its stories wait most of the time. Those with a Python client share one.
 SAMPLE = [["groups", "failover"], ["secured", "grown", "abandoned", "differences", "changed_after_failover"]]

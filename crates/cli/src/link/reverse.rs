@@ -208,6 +208,21 @@ async fn begin(
         sealed(standby, primary, &args.name).await?,
         standby.deadline,
     );
+    let (survey, running) = running_groups(standby, &args.name).await?;
+    let stays = |why: String| {
+        let again = command!("ottla link reverse {}", args.name);
+        let next = format!(
+            "stop its members at the primary, and run {again} again; --force fences them out"
+        );
+        Failure::new(Exit::Precondition, why).next(next)
+    };
+    if !running.is_empty() && !args.force {
+        let groups = some(&running);
+        return Err(stays(format!(
+            "the group {groups} has not moved to the standby, and still runs at the primary"
+        ))
+        .into());
+    }
     let first = &link.link.definition;
     let brokers = Vec::from_iter(standby.admin.cluster().metadata().nodes().map(|it| {
         match it.host.contains(':') {
@@ -261,6 +276,8 @@ async fn begin(
     if !args.consent.to(&text, deadline).await? {
         return Ok(false);
     }
+    // A promotion leaves a group at the primary until a member starts at the standby. Only one that has left can return.
+    (move_groups(standby, survey.link(&args.name)?, &running).await?).map_err(stays)?;
     turn::seal(primary, &loss.replaced, &link).await?;
     let topics = link
         .topics
@@ -403,24 +420,11 @@ async fn take_back(primary: &mut Session<'_>, back: &str, args: &Reverse) -> Res
         .next(&again)
     };
     catch_up(primary, back, |_| true).await?;
-    let running = |survey: &Survey| {
-        let groups = survey
-            .link(back)
-            .map(|it| survey.status(it).groups)
-            .unwrap_or_default();
-        Vec::from_iter(
-            groups
-                .into_iter()
-                .filter(|it| it.runs_at_source && it.state != "moved")
-                .map(|it| it.group),
-        )
-    };
-    let (mut survey, _) = primary.wait(LEAVING, |it| running(it).is_empty()).await?;
-    let running = running(&survey);
+    let (mut survey, running) = running_groups(primary, back).await?;
     if !running.is_empty() && !args.force {
         return Err(waits(format!(
             "the standby still has members of the group {}",
-            printable(&some(&running))
+            some(&running)
         ))
         .into());
     }
@@ -447,31 +451,57 @@ async fn take_back(primary: &mut Session<'_>, back: &str, args: &Reverse) -> Res
         }
         survey = primary.survey().await?;
     }
-    let held = survey
-        .link(back)?
-        .groups
-        .iter()
-        .filter(|(_, it)| **it != ItemState::Moved);
-    let (forced, calm): (Vec<_>, Vec<_>) = held
-        .map(|(name, _)| name.to_string())
-        .partition(|it| running.contains(it));
-    for (groups, is_forced) in [(calm, false), (forced, true)]
-        .into_iter()
-        .filter(|it| !it.0.is_empty())
-    {
-        primary
-            .order(&OttlaAlterLinkRequest {
-                is_forced,
-                ..request(Action::MoveGroups, back, &groups)
-            })
-            .await?;
-    }
-    let has_all = |it: &Survey| {
-        it.link(back)
-            .is_ok_and(|it| it.groups.values().all(|it| *it == ItemState::Moved))
+    let moved = move_groups(primary, survey.link(back)?, &running).await?;
+    Ok(moved.map_err(waits)?)
+}
+
+/// The groups of a link that have not moved, and have members at its source.
+async fn running_groups(session: &mut Session<'_>, name: &str) -> Result<(Survey, Vec<String>)> {
+    let running = |survey: &Survey| {
+        let groups = survey.link(name).map(|it| survey.status(it).groups);
+        let groups = groups.unwrap_or_default().into_iter();
+        Vec::from_iter(
+            groups
+                .filter(|it| it.runs_at_source && it.state != "moved")
+                .map(|it| it.group),
+        )
     };
-    match primary.wait(PATIENCE / 3, has_all).await? {
-        (survey, true) => Ok(survey.link(back)?.clone()),
-        (_, false) => Err(waits("a group has members at the standby again".to_owned()).into()),
+    let (survey, _) = session.wait(LEAVING, |it| running(it).is_empty()).await?;
+    let running = running(&survey);
+    Ok((survey, running))
+}
+
+/// Moves the groups that a link still holds, those in `running` by force. Returns the link, or why a group stays.
+async fn move_groups(
+    session: &mut Session<'_>,
+    link: &ListedLink,
+    running: &[String],
+) -> Result<Result<ListedLink, String>> {
+    let held = |link: &ListedLink| {
+        let groups = link
+            .groups
+            .iter()
+            .filter(|(_, it)| **it != ItemState::Moved);
+        Vec::from_iter(groups.map(|(name, _)| name.to_string()))
+    };
+    let name = &link.link.name;
+    let (forced, calm): (Vec<_>, Vec<_>) =
+        held(link).into_iter().partition(|it| running.contains(it));
+    for (groups, is_forced) in [(calm, false), (forced, true)] {
+        if !groups.is_empty() {
+            let order = request(Action::MoveGroups, name, &groups);
+            session
+                .order(&OttlaAlterLinkRequest { is_forced, ..order })
+                .await?;
+        }
     }
+    let has_all = |it: &Survey| it.link(name).is_ok_and(|it| held(it).is_empty());
+    let (survey, has_all) = session.wait(PATIENCE / 3, has_all).await?;
+    let link = survey.link(name)?;
+    if has_all {
+        return Ok(Ok(link.clone()));
+    }
+    let why = survey.status(link).warnings.into_iter().next();
+    let why = why.unwrap_or_else(|| format!("the group {} has not moved yet", some(&held(link))));
+    Ok(Err(printable(&why).to_string()))
 }
