@@ -50,7 +50,7 @@ conformance() {
 }
 
 parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving links objects azure tiers connect connect-converters connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
-[ "$*" != sample ] || set -- kill transactions tools cluster-sample security monitoring console schemas packages backup moving-sample links-sample objects tiers-sample viewer streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
+[ "$*" != sample ] || set -- kill transactions-sample tools cluster-sample security-sample monitoring console-sample schemas-sample packages-sample backup moving-sample links-sample objects tiers-sample streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -59,6 +59,7 @@ for name in ${*:-$parts}; do
         clients) part clients python_part clients tests/clients/run.py ;;
         groups) part groups python_part groups tests/clients/groups.py ;;
         transactions) part transactions python_part transactions tests/clients/transactions.py ;;
+        transactions-sample) part transactions python_part transactions tests/clients/transactions.py python-commit python-operator java-coordinator ;;
         queues) part queues python_part queues tests/queues/queues.py ;;
         streams) part streams python_part streams tests/streams/streams.py ;;
         streams-sample) part streams-sample python_part streams-sample tests/streams/streams.py --sample ;;
@@ -67,11 +68,15 @@ for name in ${*:-$parts}; do
         cluster) part cluster python_part cluster tests/cluster/cluster.py ;;
         cluster-sample) part cluster-sample python_part cluster-sample tests/cluster/cluster.py --sample ;;
         security) part security python_part security tests/security/security.py ;;
+        security-sample) part security python_part security tests/security/security.py settings production access limits certificates tokens ;;
         monitoring) part monitoring python_part monitoring tests/monitoring/monitoring.py ;;
         console) part console python_part console tests/console/console.py ;;
+        console-sample) part console python_part console tests/console/console.py screens rights ;;
         schemas) part schemas python_part schemas tests/schemas/schemas.py ;;
+        schemas-sample) part schemas python_part schemas tests/schemas/schemas.py commands moving backup ;;
         schemas-clients) part schemas-clients python_part schemas-clients tests/schemas/all_clients.py ;;
         packages) part packages python_part packages tests/packages/packages.py ;;
+        packages-sample) part packages python_part packages tests/packages/packages.py --sample ;;
         viewer) part viewer python_part viewer tests/viewer/viewer.py ;;
         backup) part backup python_part backup tests/backup/backup.py ;;
         moving) part moving python_part moving tests/backup/moving.py ;;

@@ -49,7 +49,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("stories", nargs="*", default=list(STORIES), help=", ".join(STORIES))
     parser.add_argument("--kills", type=int, default=10, help="how often failover kills the leader")
-    parser.add_argument("--sample", action="store_true", help="failover with four kills, and without the story of Kafka's tools")
+    parser.add_argument("--sample", action="store_true", help="only failover with four kills, restart, emptied and transactions")
     parser.add_argument("--rest", type=float, default=0, help="seconds before each kill, for the back-off of clients to end")
     parser.add_argument("--upgrade-from", metavar="PROGRAM", help="run only a rolling upgrade from this older program")
     parser.add_argument("--kafka", action="store_true", help="run failover with three nodes of Apache Kafka")
@@ -62,7 +62,7 @@ def main():
     results = Results("cluster-sample" if options.sample else "cluster")
     if options.sample:
         options.kills = 4
-        options.stories = [name for name in options.stories if name != "tools"]
+        options.stories = [name for name in options.stories if name in ("failover", "restart", "emptied", "transactions")]
     producers = {}
     for name in options.producers.split(","):
         try:

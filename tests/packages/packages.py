@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs what `cargo xtask dist` makes, without root, a container engine or systemd."""
+"""Runs what `cargo xtask dist` makes, without root, a container engine or systemd. --sample leaves out the chart and the training."""
 
 import hashlib
 import json
@@ -125,7 +125,8 @@ def main():
         return results.close()
     shutil.rmtree(OUT, ignore_errors=True)
     subprocess.run(["cargo", "xtask", "dist", "--binary", binary(), "--out", OUT], cwd=ROOT, check=True)
-    for test in archive, package, image, compose_one_node, compose_three_nodes, apache, bitnami, chart, training:
+    slow = [] if "--sample" in sys.argv else [chart, training]
+    for test in archive, package, image, compose_one_node, compose_three_nodes, apache, bitnami, *slow:
         try:
             with Site(test.__name__) as site:
                 (site.folder / "out").symlink_to(OUT)

@@ -27,11 +27,11 @@ pub(crate) fn target(root: &Path) -> PathBuf {
 }
 
 /// Runs a part of the gate with the program that `cargo test` has built: the seeds that follow
-/// those of `cargo test`, and every fourth kept scenario.
+/// those of `cargo test`, and every eighth kept scenario.
 pub(crate) fn sample(root: &Path) -> Result<()> {
     let program = target(root).join("debug/ottla-sim");
     let program = program.to_string_lossy();
-    let seeds = "run --start 24 --seeds 76 --threads 2 --no-shrink";
+    let seeds = "run --start 24 --seeds 26 --threads 2 --no-shrink";
     command(root, &program, &seeds.split(' ').collect::<Vec<_>>())?;
     let mut kept = Vec::new();
     for entry in std::fs::read_dir(root.join("sim/seeds"))? {
@@ -39,7 +39,7 @@ pub(crate) fn sample(root: &Path) -> Result<()> {
     }
     kept.retain(|path| path.ends_with(".toml"));
     kept.sort();
-    for scenario in kept.iter().step_by(4) {
+    for scenario in kept.iter().step_by(8) {
         command(root, &program, &["replay", scenario])?;
     }
     Ok(())

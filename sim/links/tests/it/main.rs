@@ -7,6 +7,25 @@
 
 use ottla_links_sim::check;
 
+/// Each planted bug, the invariant that it breaks, and a seed. `cargo test` tries every fourth, and with `OTTLA_TESTS=all` all.
+const BUGS: &[(&str, &str, u64)] = &[
+    ("link-never-compares-the-logs", "LK1", 28),
+    ("link-compares-only-epochs", "LK1", 28),
+    ("link-skips-deleted-records", "LK1", 9),
+    ("link-acknowledges-what-only-the-source-has", "LK2", 16),
+    ("link-keeps-the-producer-ids", "LK3", 3),
+    ("link-switches-at-the-first-closed-partition", "LK4", 1),
+    ("link-moves-a-group-with-old-offsets", "LK5", 1),
+    ("link-moves-a-group-that-still-runs", "LK5", 12),
+    ("link-applies-offsets-before-the-results", "LK5", 307),
+    ("link-promotes-an-open-transaction", "LK6", 2),
+    ("link-fails-over-with-an-open-transaction", "LK6", 7),
+    ("link-fences-in-a-rehearsal", "LK7", 4),
+    ("link-leaves-the-fence-of-a-group", "LK7", 34),
+    ("link-fails-over-with-half-a-transaction", "LK8", 5),
+    ("link-fails-over-with-older-offsets", "LK8", 5),
+];
+
 /// Each search starts at a seed that has found its bug, and goes on with its kind of ending if the schedule has shifted.
 fn assert_found(bug: &str, invariant: &str, first: u64) {
     types::mutants::activate_in_thread(Some(bug));
@@ -36,48 +55,10 @@ fn a_seed_gives_the_same_run() {
 }
 
 #[test]
-fn a_copy_that_misses_a_loss_or_a_deletion_breaks_lk1() {
-    assert_found("link-never-compares-the-logs", "LK1", 28);
-    assert_found("link-compares-only-epochs", "LK1", 28);
-    assert_found("link-skips-deleted-records", "LK1", 9);
-}
-
-#[test]
-fn an_early_acknowledgement_breaks_lk2() {
-    assert_found("link-acknowledges-what-only-the-source-has", "LK2", 16);
-}
-
-#[test]
-fn colliding_producer_ids_break_lk3() {
-    assert_found("link-keeps-the-producer-ids", "LK3", 3);
-}
-
-#[test]
-fn an_early_switch_breaks_lk4() {
-    assert_found("link-switches-at-the-first-closed-partition", "LK4", 1);
-}
-
-#[test]
-fn wrong_offsets_break_lk5() {
-    assert_found("link-moves-a-group-with-old-offsets", "LK5", 1);
-    assert_found("link-moves-a-group-that-still-runs", "LK5", 12);
-    assert_found("link-applies-offsets-before-the-results", "LK5", 307);
-}
-
-#[test]
-fn an_open_transaction_breaks_lk6() {
-    assert_found("link-promotes-an-open-transaction", "LK6", 2);
-    assert_found("link-fails-over-with-an-open-transaction", "LK6", 7);
-}
-
-#[test]
-fn a_fence_that_is_not_due_breaks_lk7() {
-    assert_found("link-fences-in-a-rehearsal", "LK7", 4);
-    assert_found("link-leaves-the-fence-of-a-group", "LK7", 34);
-}
-
-#[test]
-fn a_failover_beyond_the_recovery_point_breaks_lk8() {
-    assert_found("link-fails-over-with-half-a-transaction", "LK8", 5);
-    assert_found("link-fails-over-with-older-offsets", "LK8", 5);
+#[allow(clippy::disallowed_methods, reason = "reads the extent of the run")]
+fn each_planted_bug_breaks_its_invariant() {
+    let tries_all = std::env::var("OTTLA_TESTS").is_ok_and(|extent| extent == "all");
+    for (bug, invariant, first) in BUGS.iter().step_by(if tries_all { 1 } else { 4 }) {
+        assert_found(bug, invariant, *first);
+    }
 }

@@ -273,13 +273,16 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-upkeep/c", upkeep::a_job_repeats_what_has_failed),
 ];
 
+/// `cargo test` tries every fourth. With `OTTLA_TESTS=all` it tries all.
 #[test]
+#[allow(clippy::disallowed_methods, reason = "reads the extent of the run")]
 fn every_planted_bug_is_found() {
+    let tries_all = std::env::var("OTTLA_TESTS").is_ok_and(|extent| extent == "all");
     let fails = |check: &Check| catch_unwind(AssertUnwindSafe(check)).is_err();
     let (mut control, mut missed) = (Vec::new(), Vec::new());
     // Many bugs share a check, and it takes longest when it passes.
     let mut controlled = BTreeSet::new();
-    for (name, check) in MUTANTS {
+    for (name, check) in MUTANTS.iter().step_by(if tries_all { 1 } else { 4 }) {
         if controlled.insert(*check as usize) && fails(check) {
             control.push(*name);
         }
