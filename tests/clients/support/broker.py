@@ -6,12 +6,16 @@ import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import threading
 import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 WORK = ROOT / "tests" / ".work"
+# A node notes its peers outside its data directory. With the notes of an earlier run, it would not found a cluster.
+STATE = tempfile.TemporaryDirectory(prefix="ottla-state-")
+os.environ["XDG_STATE_HOME"] = STATE.name
 
 
 def binary():
