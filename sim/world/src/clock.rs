@@ -7,7 +7,9 @@ use std::task::{Context, Poll};
 
 use env::{Clock, Mono, Wall};
 
+use crate::client_tap::ClientEvent;
 use crate::executor::{Due, TimerId};
+use crate::node::NodeId;
 use crate::shared::Handle;
 
 /// Computes a node's clocks from the simulated time.
@@ -167,6 +169,12 @@ impl Future for Sleep {
         }
         // The first poll, or the clock was slowed or stopped after the timer was set.
         let moment = clock.moment_of(this.at).max(core.now + 1);
+        if this.handle.node >= core.first_client {
+            core.client_events.push(ClientEvent::Sleeps {
+                node: NodeId(this.handle.node),
+                until_ns: moment,
+            });
+        }
         let slack = core.jitter(core.profile.timer_slack_ns_max);
         if slack > 0 {
             core.strikes.hit("timer-late");

@@ -32,6 +32,7 @@ pub mod network;
 pub mod objects;
 pub mod spawner;
 
+pub mod client_tap;
 pub mod inject;
 pub mod listen;
 pub mod meta;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use crate::client_tap::ClientEvent;
 use crate::cpu::Meter;
 use crate::disk::DiskState;
 use crate::executor::{Due, ReadyQueue, Scheduler, Tasks, Timers};
@@ -38,6 +39,9 @@ pub(crate) struct Core {
     /// What the observers and the tap get after this poll.
     pub(crate) tapped: Vec<Tapped>,
     pub(crate) tapped_nodes: u32,
+    /// What the tap of the clients gets after this poll.
+    pub(crate) client_events: Vec<ClientEvent>,
+    pub(crate) first_client: u32,
     /// Whether [`env::Env::buggify`] is still active. It ends with
     /// [`World::heal`](crate::World::heal).
     pub(crate) buggify: bool,
@@ -62,6 +66,8 @@ impl Core {
             listener: None,
             tapped: Vec::new(),
             tapped_nodes: 0,
+            client_events: Vec::new(),
+            first_client: NOBODY,
             buggify: profile.buggify,
             strikes: Strikes::default(),
             profile,

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use env::Connection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::client_tap::ClientEvent;
 use crate::executor::Due;
 use crate::network::pipe::Pipe;
 use crate::network::{Arrival, ConnectionKey, End, Link, Phase, ip_of};
@@ -311,14 +312,17 @@ impl SimWriter {
             digest: crate::seed::digest(&data),
         };
         core.trace_with(half.handle.node, event, Some(&data));
+        let route = Route {
+            connection: ConnectionId(connection),
+            is_from_server: end == 1,
+            from: NodeId(from),
+            to: NodeId(to),
+        };
         if from.max(to) < core.tapped_nodes {
-            let route = Route {
-                connection: ConnectionId(connection),
-                is_from_server: end == 1,
-                from: NodeId(from),
-                to: NodeId(to),
-            };
             core.tapped.push(Tapped::Sent(route, data.clone()));
+        } else if from.max(to) >= core.first_client {
+            let sent = ClientEvent::Sent(route, data.clone());
+            core.client_events.push(sent);
         }
         core.send(connection, half.end, data);
         Poll::Ready(Ok(taken))

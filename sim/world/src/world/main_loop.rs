@@ -328,6 +328,7 @@ impl World {
         if !tapped.is_empty() {
             self.tell_observers(tapped)?;
         }
+        self.tell_client_tap(name);
         if let Some(mut after) = self.after_poll.take() {
             after(self, NodeId(node));
             self.after_poll = Some(after);
