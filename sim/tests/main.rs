@@ -2,10 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 extern crate client as ottla_client;
+extern crate env as ottla_env;
 
 mod rig;
 
 mod examples;
+mod guide;
 mod mutants;
 mod oracles;
 mod readers;

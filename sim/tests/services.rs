@@ -30,7 +30,8 @@ fn run_at_least_once(w: &mut Rig) -> Sent {
     let service = w.service("invoicer", |env| {
         at_least_once::run(Client::new(&env, "broker:9092").unwrap(), pending::<()>())
     });
-    w.faults().power_loss(broker).kill(service).bad_network();
+    let faults = w.faults().only_short();
+    faults.power_loss(broker).kill(service).bad_network();
     let sent = w.produce("orders", 500);
     w.heal_and_drain();
     sent
@@ -64,7 +65,7 @@ fn with_transactions_each_invoice_is_written_once() {
             });
             w.faults().kill(service).bad_network();
         }
-        w.faults().power_loss(broker);
+        w.faults().power_loss(broker).only_short();
         let sent = w.produce("orders", 500);
         w.heal_and_drain();
         sent.assert_each_once_in(&w.read_all("invoices"), invoice);

@@ -11,7 +11,7 @@ use metadata::{Durability, Image};
 use types::{BrokerId, Uuid};
 use world::{NodeId, SeenAt, SimEnv, World};
 
-use super::{Machines, Rig};
+use super::{Machines, Rig, traffic};
 use crate::cluster::{CLUSTER, PORT};
 use crate::faults::Spares;
 use crate::faults::process::{Server, Validators};
@@ -130,6 +130,9 @@ impl BrokerBuilder<'_> {
             tester: rig.world.start_node("tester", |_| std::future::pending()),
             bootstrap: addresses.collect::<Vec<_>>().join(","),
         });
+        if self.is_judged {
+            traffic::watch(&mut rig.world, site.clone(), rig.faults.outage.clone());
+        }
         // A topic can have replicas only on nodes that have registered.
         while !site.not_serving().is_empty() && rig.now_ms() < START_MS {
             rig.step();

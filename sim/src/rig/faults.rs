@@ -7,6 +7,7 @@ use world::seed::Draw;
 use world::{NodeId, World};
 
 use super::STEP_MS;
+use super::outage::Outage;
 use super::service_faults::{Harm, ServiceFault};
 use crate::faults::kinds::{
     CleanRestart, CutLink, DiskFull, HoldBack, Isolate, Kill, KillClient, Partition, Pause,
@@ -15,17 +16,37 @@ use crate::faults::kinds::{
 use crate::faults::supervisor::Site;
 use crate::faults::{Direction, Fault, Planned, Target, apply};
 
+/// No fault but the [`Outage`] lasts longer.
+pub(super) const SHORT_MS_MAX: u64 = 10_000;
+
+/// The average time until the outage is planned, unless faults are rarer than that.
+const OUTAGE_AFTER_MS: u64 = 10_000;
+
 /// The kinds of faults that a test wants. The seed chooses their times and lengths.
 ///
 /// They strike whenever simulated time passes, until [`Rig::heal_and_drain`](super::Rig::heal_and_drain).
-/// Each lasts up to ten seconds, and they can overlap. A `machine` is a broker or a service. A method
+/// They last up to ten seconds, and can overlap. A `machine` is a broker or a service. A method
 /// with a `broker` makes the test fail if it gets a service.
+///
+/// If a service has a timeout of more than ten seconds, most runs also have one long fault. It
+/// strikes while the service has records in hand, and outlasts one of its timeouts:
+///
+/// | Timeout | The test must ask for one of |
+/// |---|---|
+/// | session, transaction, record lock | [`pause`](Self::pause), [`partition`](Self::partition), [`bad_network`](Self::bad_network), [`all`](Self::all) |
+/// | delivery | `partition`, `bad_network`, `all` |
+/// | poll interval | `pause`, [`slow_disk`](Self::slow_disk), `all` |
+///
+/// The run shows the timeouts, so the test need not name them. Those above an hour are left out.
 #[derive(Debug)]
 pub struct Faults {
     /// Without a machine, the seed chooses one.
     wanted: Vec<(Kind, Option<NodeId>)>,
     every_ms: u64,
     dice: ChaCha8Rng,
+    /// `None` if the test wants only short faults.
+    outage_dice: Option<ChaCha8Rng>,
+    pub(super) outage: Outage,
     /// The simulated time from which `at_ms` counts.
     pub(super) start_ms: Option<u64>,
     /// While a failure is shrunk, these faults replace those of the seed.
@@ -40,6 +61,11 @@ pub struct Faults {
 pub(super) enum Scheduled {
     Swarm(Planned),
     Service(ServiceFault),
+    /// From this time on, the outage waits for its moment.
+    Outage {
+        at_ms: u64,
+        seed: u64,
+    },
 }
 
 impl Scheduled {
@@ -47,6 +73,25 @@ impl Scheduled {
         match self {
             Scheduled::Swarm(planned) => planned.at_ms,
             Scheduled::Service(fault) => fault.at_ms,
+            Scheduled::Outage { at_ms, .. } => *at_ms,
+        }
+    }
+
+    /// The services whose process, disk or links it changes, and for how long.
+    fn disturbs(&self, site: &Site) -> (Vec<NodeId>, u64) {
+        match self {
+            Scheduled::Swarm(planned) => match planned.fault {
+                Fault::KillClient(KillClient {
+                    client,
+                    down_ms: ms,
+                })
+                | Fault::PauseClient(PauseClient { client, ms })
+                | Fault::Partition(Partition { client, ms, .. }) => (vec![site.client(client)], ms),
+                Fault::Isolate(Isolate { ms, .. }) => (site.clients().clone(), ms),
+                _ => (Vec::new(), 0),
+            },
+            Scheduled::Service(fault) => (vec![fault.machine], fault.ms),
+            Scheduled::Outage { .. } => (Vec::new(), 0),
         }
     }
 }
@@ -66,11 +111,13 @@ enum Kind {
 }
 
 impl Faults {
-    pub(super) fn new(dice: ChaCha8Rng) -> Faults {
+    pub(super) fn new(world: &World) -> Faults {
         Faults {
             wanted: Vec::new(),
             every_ms: 5_000,
-            dice,
+            dice: world.stream("rig", 0),
+            outage_dice: Some(world.stream("outage", 0)),
+            outage: Outage::default(),
             start_ms: None,
             given: None,
             planned: Vec::new(),
@@ -145,6 +192,12 @@ impl Faults {
         self
     }
 
+    /// Leaves out the long fault, so that each fault ends within ten seconds.
+    pub fn only_short(&mut self) -> &mut Faults {
+        self.outage_dice = None;
+        self
+    }
+
     fn want(&mut self, kind: Kind, machine: Option<NodeId>) -> &mut Faults {
         self.wanted.push((kind, machine));
         self
@@ -156,26 +209,72 @@ impl Faults {
             return;
         };
         let now_ms = world.now_ns() / 1_000_000 - start_ms;
+        for service in site.clients().iter() {
+            self.outage.allow(*service, self.long_harms(*service));
+        }
         let due: Vec<_> = if let Some(given) = &mut self.given {
             let is_due = |it: &mut Scheduled| it.at_ms() < now_ms + STEP_MS;
             given.extract_if(.., is_due).collect()
-        } else if !self.wanted.is_empty() && self.dice.below(self.every_ms) < STEP_MS {
-            let mut scheduled = self.draw(site);
-            let (Scheduled::Swarm(Planned { at_ms, .. })
-            | Scheduled::Service(ServiceFault { at_ms, .. })) = &mut scheduled;
-            *at_ms = now_ms + self.dice.below(within_ms);
-            vec![scheduled]
         } else {
-            Vec::new()
+            let both = [
+                self.draw_outage(now_ms),
+                self.draw_short(site, now_ms, within_ms),
+            ];
+            both.into_iter().flatten().collect()
         };
-        for planned in due {
-            self.planned.push(planned.clone());
-            let wait_ms = planned.at_ms().saturating_sub(now_ms);
-            site.later(world, wait_ms, move |world, site| match &planned {
-                Scheduled::Swarm(planned) => apply(world, site, planned),
-                Scheduled::Service(fault) => fault.apply(world, site),
-            });
+        for scheduled in due {
+            let (services, ms) = scheduled.disturbs(site);
+            let at_ms = scheduled.at_ms().max(now_ms);
+            if !(self.outage).admit(&services, start_ms + now_ms, start_ms + at_ms + ms) {
+                continue;
+            }
+            self.planned.push(scheduled.clone());
+            let wait_ms = at_ms - now_ms;
+            match scheduled {
+                Scheduled::Swarm(planned) => site.later(world, wait_ms, move |world, site| {
+                    apply(world, site, &planned)
+                }),
+                Scheduled::Service(fault) => {
+                    site.later(world, wait_ms, move |world, site| fault.apply(world, site));
+                }
+                Scheduled::Outage { seed, .. } => self.outage.plan(start_ms + now_ms, seed),
+            }
         }
+    }
+
+    /// The faults of a service that the test wants, and that can last long.
+    fn long_harms(&self, service: NodeId) -> Vec<Harm> {
+        let wanted = self.wanted.iter();
+        let wanted = wanted.filter(|(_, machine)| machine.is_none_or(|it| it == service));
+        let harms = wanted.flat_map(|(kind, _)| match kind {
+            Kind::Pause => &[Harm::Pause][..],
+            Kind::Partition | Kind::BadNetwork => &[Harm::CutOff],
+            Kind::SlowDisk => &[Harm::StalledDisk],
+            Kind::Any => &[Harm::Pause, Harm::CutOff],
+            _ => &[],
+        });
+        harms.copied().collect()
+    }
+
+    fn draw_outage(&mut self, at_ms: u64) -> Option<Scheduled> {
+        let dice = self.outage_dice.as_mut()?;
+        let after_ms = self.every_ms.max(OUTAGE_AFTER_MS);
+        (self.outage.is_needed() && dice.below(after_ms) < STEP_MS).then(|| Scheduled::Outage {
+            at_ms,
+            seed: dice.below(u64::MAX),
+        })
+    }
+
+    fn draw_short(&mut self, site: &Site, now_ms: u64, within_ms: u64) -> Option<Scheduled> {
+        if self.wanted.is_empty() || self.dice.below(self.every_ms) >= STEP_MS {
+            return None;
+        }
+        let mut scheduled = self.draw(site);
+        let (Scheduled::Swarm(Planned { at_ms, .. })
+        | Scheduled::Service(ServiceFault { at_ms, .. })
+        | Scheduled::Outage { at_ms, .. }) = &mut scheduled;
+        *at_ms = now_ms + self.dice.below(within_ms);
+        Some(scheduled)
     }
 
     /// The caller sets the time.
@@ -187,8 +286,7 @@ impl Faults {
             (Kind::Any, _) => any(dice, site),
             wanted => wanted,
         };
-        // Most faults are short. Some outlast a session.
-        let ms_max = 10_000 >> dice.below(6);
+        let ms_max = SHORT_MS_MAX >> dice.below(6);
         let ms = dice.between(1, ms_max);
         let broker = machine.map_or_else(|| dice.index(site.servers.len()), NodeId::index);
         let Some(server) = site.servers.get(broker) else {
@@ -225,22 +323,29 @@ impl Faults {
     pub(super) fn words(&self, world: &World, site: &Site) -> Vec<String> {
         let start_ms = self.start_ms.unwrap_or(0);
         let words = |scheduled: &Scheduled| {
-            let mut planned = match scheduled {
-                Scheduled::Swarm(planned) => planned.clone(),
-                Scheduled::Service(fault) => return fault.words(world, start_ms),
+            let at_ms = start_ms + scheduled.at_ms();
+            let planned = match scheduled {
+                Scheduled::Swarm(planned) => Planned {
+                    at_ms,
+                    ..planned.clone()
+                },
+                Scheduled::Service(fault) => return Some((at_ms, fault.words(world, start_ms))),
+                Scheduled::Outage { .. } => return self.outage.words(world),
             };
-            planned.at_ms += start_ms;
             let text = planned.to_string();
-            match planned.fault {
+            let text = match planned.fault {
                 Fault::KillClient(KillClient { client, .. })
                 | Fault::PauseClient(PauseClient { client, .. })
                 | Fault::Partition(Partition { client, .. }) => {
                     text.replace("a client", &world.node_name(site.client(client)))
                 }
                 _ => text,
-            }
+            };
+            Some((at_ms, text))
         };
-        self.planned.iter().map(words).collect()
+        let mut words: Vec<_> = self.planned.iter().filter_map(words).collect();
+        words.sort_by_key(|(at_ms, _)| *at_ms);
+        words.into_iter().map(|(_, text)| text).collect()
     }
 }
 

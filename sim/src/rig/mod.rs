@@ -36,10 +36,13 @@
 
 mod brokers;
 mod faults;
+mod outage;
 mod records;
 mod search;
 mod sent;
 mod service_faults;
+mod timeouts;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -69,8 +72,13 @@ const STEP: Duration = Duration::from_millis(STEP_MS);
 /// A fault finds most while a service works on a record, so soon after that was written.
 const WORK_MS: u64 = 15;
 
-/// Longer than the default timeouts of sessions, joins and transactions.
-const QUIET_MS: u64 = 70_000;
+/// The services have ended their work when no topic has grown for a timeout and this time.
+const QUIET_MARGIN_MS: u64 = 10_000;
+
+/// The timeout that [`Rig::heal_and_drain`] assumes at least. It is the default of transactions.
+const QUIET_TIMEOUT_MS_MIN: u64 = 60_000;
+
+const SHRINK_TIME: Duration = Duration::from_secs(60);
 
 /// How long the test waits for anything.
 const PATIENCE_MS: u64 = 3_600_000;
@@ -83,6 +91,7 @@ pub struct Rig {
     history: RecordHistory,
     faults: Faults,
     machines: Option<Machines>,
+    shrink_time: Duration,
 }
 
 struct Machines {
@@ -102,11 +111,12 @@ impl Rig {
         let world = World::new(seed, profile);
         Rig {
             seed,
-            faults: Faults::new(world.stream("rig", 0)),
+            faults: Faults::new(&world),
             world,
             checks: History::default(),
             history: RecordHistory::default(),
             machines: None,
+            shrink_time: SHRINK_TIME,
         }
     }
 
@@ -121,6 +131,12 @@ impl Rig {
     #[must_use]
     pub fn seed(&self) -> u64 {
         self.seed
+    }
+
+    /// Sets the real time after which [`check`] starts no further run to shrink a failure. The
+    /// default is a minute. It changes only how many faults the report lists.
+    pub fn shrink_for(&mut self, time: Duration) {
+        self.shrink_time = time;
     }
 
     /// Describes the broker, or the nodes of a cluster.
@@ -249,14 +265,21 @@ impl Rig {
 
     /// Ends all faults, and runs until no topic has grown for 70 simulated seconds. Then the brokers
     /// must have recovered, and must have each acknowledged record of the [history](Rig::history).
+    ///
+    /// A [long fault](Faults) that has struck lasts its time first. If a session or a transaction of
+    /// a service can last more than a minute, the topics must be quiet for that time and ten seconds.
     pub fn heal_and_drain(&mut self) {
         let site = self.machines().site.clone();
         self.faults.have_ended = true;
+        self.faults.outage.give_up();
+        while self.faults.outage.is_striking() {
+            self.step();
+        }
         site.heal(&mut self.world);
         self.checks.drain();
         let healed_ms = self.now_ms();
         let (mut count, mut grown_ms) = (self.committed_records(), healed_ms);
-        while self.now_ms() < grown_ms + QUIET_MS {
+        while self.now_ms() < grown_ms + self.quiet_ms() {
             assert!(
                 grown_ms < healed_ms + PATIENCE_MS,
                 "the services still write a simulated hour after the last fault; let them stop"
@@ -318,6 +341,10 @@ impl Rig {
                 .map(|(at, it)| (at, it.expect("the broker answers").offset))
                 .collect()
         })
+    }
+
+    fn quiet_ms(&self) -> u64 {
+        self.faults.outage.blocking_ms().max(QUIET_TIMEOUT_MS_MIN) + QUIET_MARGIN_MS
     }
 
     /// The sum of the committed ends of all topics that are not internal.

@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use super::Rig;
 use super::faults::Scheduled;
 use crate::oracles::{Violation, name_of};
+use crate::progress::Progress;
 use crate::recording::{Recorder, Recording};
 use crate::run::topic_names;
 use crate::view::{Explained, View};
@@ -20,7 +22,8 @@ const SHRINK_RUNS_MAX: u32 = 30;
 /// Runs `test` once for each seed. The same seed gives the same run.
 ///
 /// After a failure, `test` runs up to 31 more times: with fewer faults, and then with a recording.
-/// So it must keep nothing from one run to the next.
+/// So it must keep nothing from one run to the next. The runs with fewer faults show their progress
+/// on stderr, and have [a time limit](Rig::shrink_for). Whether a seed fails does not depend on it.
 ///
 /// # Panics
 /// If the test or a service panics, or a broker breaks an invariant. The message has the seed, the
@@ -30,7 +33,12 @@ pub fn check(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Rig)) {
     let Some(found) = find(seeds, &test) else {
         return;
     };
-    let (before, found) = (found.faults.len(), found.shrink(&test));
+    let (before, limit) = (found.faults.len(), found.shrink_time);
+    let (found, is_cut_short) = found.shrink(&test);
+    let remark = match is_cut_short {
+        true => format!(", until the limit of {limit:?}; `shrink_for` raises it"),
+        false => String::new(),
+    };
     let explained = found.explain(&test);
     // The thread of a test has the test's name.
     let name = std::thread::current()
@@ -46,7 +54,9 @@ pub fn check(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Rig)) {
     let history = found
         .invariant()
         .map_or(String::new(), |_| explained.history());
-    panic!("{found}shrunk: {before} -> {after} faults\n{history}repeat: {command}\nopen:   {page}");
+    panic!(
+        "{found}shrunk: {before} -> {after} faults{remark}\n{history}repeat: {command}\nopen:   {page}"
+    );
 }
 
 /// Returns the failure of the first seed that has one. It is not shrunk.
@@ -67,6 +77,7 @@ pub struct Found {
     violation: Violation,
     schedule: u64,
     planned: Vec<Scheduled>,
+    shrink_time: Duration,
 }
 
 impl Found {
@@ -79,13 +90,29 @@ impl Found {
 
     /// Leaves out the faults that the failure does not need. That shifts all later events, and can
     /// hide a race. So a second round gives each try three schedules.
-    fn shrink(mut self, test: &impl Fn(&mut Rig)) -> Found {
-        let mut runs = 0..SHRINK_RUNS_MAX;
+    /// Also returns whether the time limit has prevented a run.
+    fn shrink(mut self, test: &impl Fn(&mut Rig)) -> (Found, bool) {
+        let (begun, mut progress) = (Instant::now(), Progress::new());
+        let (seed, before, limit) = (self.seed, self.faults.len(), self.shrink_time);
+        progress.print(&format!(
+            "seed {seed} fails with {before} faults; shrinking for up to {limit:?}\n"
+        ));
+        let mut is_cut_short = false;
+        let mut runs = (0..SHRINK_RUNS_MAX).take_while(|_| {
+            is_cut_short = begun.elapsed() >= limit;
+            !is_cut_short
+        });
         for schedules in [1, 3] {
             shrink::thin(self.planned.len(), schedules == 1, |part| {
                 let mut fewer = self.planned.clone();
                 fewer.drain(part);
-                let smaller = (0..schedules).zip(&mut runs).find_map(|(step, _)| {
+                let smaller = (0..schedules).zip(&mut runs).find_map(|(step, done)| {
+                    progress.update(|seconds| {
+                        let now = self.faults.len();
+                        format!(
+                            "seed {seed}: {before} -> {now} faults after {done} runs and {seconds:.0} s"
+                        )
+                    });
                     let schedule = self.schedule.wrapping_add(step << 32);
                     let mut rig = Rig::again(self.seed, schedule, fewer.clone());
                     run(&mut rig, test).filter(|it| it.cause() == self.cause())
@@ -99,7 +126,7 @@ impl Found {
                 true
             });
         }
-        self
+        (self, is_cut_short)
     }
 
     /// The invariant, and the place in the code if it was a panic.
@@ -169,5 +196,6 @@ fn run(rig: &mut Rig, test: &impl Fn(&mut Rig)) -> Option<Found> {
         violation,
         schedule: rig.world.seed(),
         planned: rig.faults.planned.clone(),
+        shrink_time: rig.shrink_time,
     })
 }

@@ -5,7 +5,6 @@
 //! refuses those of the zombie, and its transaction is aborted.
 
 use std::error::Error;
-use std::time::Duration;
 
 use ottla_client::{Client, ConsumerRecord, Env, ProducerRecord};
 use ottla_sim::rig::Rig;
@@ -34,20 +33,14 @@ fn payout(claim: &ConsumerRecord) -> ProducerRecord {
 }
 
 fn each_claim_is_paid_once(w: &mut Rig, is_fixed: bool) {
-    let brokers = w.broker().topic("claims", 2).topic("payouts", 1);
-    brokers
-        .setting("group.consumer.min.session.timeout.ms", "2000")
-        .setting("group.consumer.session.timeout.ms", "2000")
-        .setting("group.consumer.min.heartbeat.interval.ms", "1000")
-        .setting("group.consumer.heartbeat.interval.ms", "1000")
-        .start();
+    w.broker().topic("claims", 2).topic("payouts", 1).start();
     for id in ["cashier-a", "cashier-b"] {
         let cashier = w.service(id, move |env| {
             service(Client::new(&env, "broker:9092").unwrap(), id, is_fixed)
         });
-        w.faults().pause(cashier).every(Duration::from_secs(1));
+        w.faults().pause(cashier);
     }
-    let sent = w.produce("claims", 300);
+    let sent = w.produce("claims", 120);
     w.heal_and_drain();
     sent.assert_each_once_in(&w.read_all("payouts"), payout);
 }

@@ -1,8 +1,11 @@
 //! Each part of the rig acts: its faults, its checks, its history and its report.
 
+mod outage;
+
 use std::convert::Infallible;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -32,23 +35,23 @@ fn faults_of(test: impl Fn(&mut Rig)) -> String {
     found.faults.join("\n")
 }
 
+fn fails_after_a_kill(w: &mut Rig) {
+    let broker = w.broker().start();
+    let starts = Arc::new(AtomicU32::new(0));
+    let count = starts.clone();
+    let service = w.service("counter", move |_| {
+        count.fetch_add(1, Ordering::Relaxed);
+        pending::<()>()
+    });
+    let faults = w.faults().every(OFTEN);
+    faults.kill(service).pause(service).clock_jump(broker);
+    w.run_for(Duration::from_secs(5));
+    assert!(starts.load(Ordering::Relaxed) == 1, "it was restarted");
+}
+
 #[test]
 fn a_failure_is_shrunk_to_the_fault_that_it_needs() {
-    let message = message_of(|| {
-        check([7], |w| {
-            let broker = w.broker().start();
-            let starts = Arc::new(AtomicU32::new(0));
-            let count = starts.clone();
-            let service = w.service("counter", move |_| {
-                count.fetch_add(1, Ordering::Relaxed);
-                pending::<()>()
-            });
-            let faults = w.faults().every(OFTEN);
-            faults.kill(service).pause(service).clock_jump(broker);
-            w.run_for(Duration::from_secs(5));
-            assert!(starts.load(Ordering::Relaxed) == 1, "it was restarted");
-        });
-    });
+    let message = message_of(|| check([7], fails_after_a_kill));
     let lines: Vec<_> = message.lines().collect();
     assert_eq!(lines.len(), 6, "{message}");
     assert_eq!(lines[0], "FAIL in the test or a service  seed 7");
@@ -58,6 +61,36 @@ fn a_failure_is_shrunk_to_the_fault_that_it_needs() {
     assert_eq!(lines[4], "repeat: check([7], ..)");
     let page = lines[5].strip_prefix("open:   ").unwrap();
     std::fs::remove_file(page).unwrap();
+}
+
+#[test]
+fn the_time_limit_of_shrinking_changes_only_the_list_of_faults() {
+    let message = message_of(|| {
+        check([7], |w| {
+            w.shrink_for(Duration::ZERO);
+            fails_after_a_kill(w);
+        });
+    });
+    let found = find([7], fails_after_a_kill).unwrap();
+    let count = found.faults.len();
+    let start = format!(
+        "{found}shrunk: {count} -> {count} faults, until the limit of 0ns; `shrink_for` raises it\n\
+         repeat: check([7], ..)\nopen:   "
+    );
+    let page = message.strip_prefix(&start).expect(&message);
+    std::fs::remove_file(page).unwrap();
+}
+
+/// The test harness holds back what a test prints, until the test has failed.
+#[test]
+fn shrinking_is_announced_while_the_test_runs() {
+    let name = "rig::the_time_limit_of_shrinking_changes_only_the_list_of_faults";
+    let elsewhere = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    let output = test.args([name, "--exact"]).current_dir(elsewhere).output();
+    let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(stderr.starts_with("seed 7 fails with "), "{stderr}");
+    assert!(stderr.contains("shrinking for up to 0ns"), "{stderr}");
 }
 
 #[test]
@@ -96,7 +129,7 @@ fn a_service_has_the_faults_of_a_machine() {
             worker(Client::new(&env, &bootstrap).unwrap(), history.clone())
         });
         assert!(!w.has_lost_power(service));
-        w.faults().every(OFTEN).all_of(service);
+        w.faults().every(OFTEN).only_short().all_of(service);
         let sent = w.produce("jobs", 150);
         w.heal_and_drain();
         sent.assert_each_in(&w.history().processed("jobs"), unchanged);
@@ -127,7 +160,7 @@ fn a_cluster_and_a_consumer_survive_each_fault() {
         faults.kill(service).kill(brokers[0]).pause(brokers[1]);
         faults.power_loss(brokers[2]).partition(brokers[0]);
         faults.full_disk(brokers[1]).slow_disk(brokers[2]);
-        faults.clock_jump(brokers[0]);
+        faults.clock_jump(brokers[0]).only_short();
         w.produce("jobs", 100);
         w.heal_and_drain();
         let (sent, done) = (

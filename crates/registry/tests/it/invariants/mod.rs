@@ -92,7 +92,8 @@ fn run(rig: &mut Rig) -> Arc<Seen> {
             }
         });
     }
-    rig.faults().all().every(Duration::from_secs(3));
+    let faults = rig.faults().only_short();
+    faults.all().every(Duration::from_secs(3));
     rig.run_for(FAULTS_LAST);
     seen.is_over.store(true, Ordering::Relaxed);
     races::check(&seen);
