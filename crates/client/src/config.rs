@@ -131,7 +131,9 @@ impl Config {
             "transaction.timeout.ms" => transaction.timeout = millis(value)?,
 
             "isolation.level" => consumer.isolation = choice(value, ISOLATIONS)?,
-            "auto.offset.reset" => consumer.reset = choice(value, RESETS)?,
+            "auto.offset.reset" => {
+                (consumer.reset, consumer.has_chosen_reset) = (choice(value, RESETS)?, true)
+            }
             "fetch.max.wait.ms" => consumer.fetch_wait = millis(value)?,
             "fetch.min.bytes" => consumer.fetch_bytes_min = number(value)?,
             "fetch.max.bytes" => consumer.fetch_bytes_max = number(value)?,

@@ -35,6 +35,8 @@ pub(crate) struct Entry {
 struct Head {
     application: String,
     process_id: String,
+    /// The [`Backend::place`] that the process id belongs to.
+    place: Option<String>,
     next_space: u32,
     garbage: BTreeSet<u32>,
 }
@@ -48,7 +50,7 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// An empty backend gets `new_process_id`.
+    /// An empty or a copied backend gets `new_process_id`.
     pub fn load(
         backend: &dyn Backend,
         application: &str,
@@ -57,7 +59,8 @@ impl Catalog {
         let mut catalog = Catalog {
             head: Head {
                 application: application.to_owned(),
-                process_id: new_process_id,
+                process_id: new_process_id.clone(),
+                place: None,
                 next_space: CATALOG.0 + 1,
                 garbage: BTreeSet::new(),
             },
@@ -77,6 +80,16 @@ impl Catalog {
                 "the local state belongs to the application {}; give {application} a directory of its own",
                 catalog.head.application
             )));
+        }
+        let place = backend.place()?;
+        if place != catalog.head.place {
+            if std::mem::replace(&mut catalog.head.place, place).is_some() {
+                tracing::info!(
+                    "the local state was copied or moved, so the instance joins as a new member"
+                );
+                catalog.head.process_id = new_process_id;
+            }
+            catalog.is_head_changed = true;
         }
         Ok(catalog)
     }

@@ -3,12 +3,12 @@
 //! The order matters. Stable offsets come only when the last transaction of the previous owner has
 //! ended. The high watermarks after that cover all that it has committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use client::{
     Client, Cluster, CommittedOffset, Error, ErrorCode, Isolation, Offset, OffsetSpec, Str,
-    TopicPartition, Uuid,
+    TopicPartition, Topics, Uuid,
 };
 use env::Env;
 use topology::Plan;
@@ -64,6 +64,15 @@ pub(crate) struct Found {
     pub topic_ids: BTreeMap<Str, Uuid>,
     /// For the inputs that start at their end: the partitions that they had at the first start.
     pub first_sizes: Sizes,
+    /// The names of the stores that the application has had.
+    pub known_stores: BTreeSet<String>,
+}
+
+impl Found {
+    /// Whether the changelog of a store has ever had a record.
+    pub fn has_records(&self, store: &StoreSpec, id: TaskId) -> bool {
+        self.logs[&TopicPartition::new(store.topic.clone(), id.partition)].end > Offset(0)
+    }
 }
 
 /// What can change while tasks run.
@@ -179,6 +188,7 @@ pub(crate) async fn look_up<E: Env>(
         for (at, offset) in (cluster.fetch_offsets(&group, Some(&read), true, deadline)).await? {
             found.committed.insert(at, offset?);
         }
+        found.known_stores = known_stores(&mut cluster, &plan).await?;
     }
     for at in read.iter().filter(|it| plan.starts_at_end(&it.topic)) {
         if !found.first_sizes.contains_key(&at.topic) {
@@ -196,6 +206,42 @@ pub(crate) async fn look_up<E: Env>(
         survey,
         ..found
     })
+}
+
+/// The offsets of the group name them. Those of Java or of a tool do not, so the changelogs do.
+async fn known_stores<E: Env>(
+    cluster: &mut Cluster<E>,
+    plan: &Plan,
+) -> Result<BTreeSet<String>, Error> {
+    let (group, deadline) = (Str::from(plan.application()), cluster.deadline());
+    let all = cluster.fetch_offsets(&group, None, false, deadline).await?;
+    let all = Vec::from_iter(
+        all.iter()
+            .filter_map(|(at, it)| Some(input_offset(at, it.as_ref().ok()?))),
+    );
+    let mut known = InputOffset::stores(&all);
+    if all.is_empty() || !known.is_empty() {
+        return Ok(known);
+    }
+    cluster.refresh(Topics::All, cluster.deadline()).await?;
+    let store = |topic: &str| {
+        let name = topic.strip_prefix(plan.application())?.strip_prefix('-')?;
+        Some(name.strip_suffix("-changelog")?.to_owned())
+    };
+    let changelogs = cluster
+        .metadata()
+        .topics()
+        .filter(|it| store(&it.name).is_some());
+    let partitions = Vec::from_iter(changelogs.flat_map(|topic| {
+        (0..topic.partitions.len() as i32).map(|it| TopicPartition::new(topic.name.clone(), it))
+    }));
+    let ends = offsets(cluster, &partitions, OffsetSpec::Latest).await?;
+    let written = partitions
+        .iter()
+        .zip(ends)
+        .filter(|(_, end)| *end > Offset(0));
+    known.extend(written.filter_map(|(at, _)| store(&at.topic)));
+    Ok(known)
 }
 
 /// The offset of any partition can say it. Without one, this is the first start.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::{ConsumerRecord, Offset, ProducerRecord, Str, TimestampMs, TopicPartition};
 use topology::TaskOptions;
-use topology::runtime::{Allowance, InputOffset, Setup, State, StoreSpec, TaskId, TopicFacts};
+use topology::runtime::{InputOffset, Setup, State, StoreSpec, TaskId, TopicFacts};
 
 /// Watches one run of an instance.
 pub trait Observer: Send + Sync + 'static {
@@ -21,13 +21,19 @@ pub enum Event<'a> {
     Started(TaskId, &'a TaskOptions, &'a [InputOffset], TimestampMs),
     /// The task that has just started has these surroundings and topics.
     SetUp(TaskId, &'a Setup, BTreeMap<Str, TopicFacts>),
-    /// A record joins the queue of an input.
-    Queued(TaskId, usize, &'a ConsumerRecord),
-    /// A task has taken the first record of the queue of an input.
-    Took(TaskId, usize, TimestampMs),
+    /// A task has processed a record of an input.
+    Took(TaskId, usize, &'a ConsumerRecord, TimestampMs),
+    /// A task relies on this: no record behind these ends is earlier than the time, or than a record
+    /// before the listed offsets.
+    Trusted(
+        TimestampMs,
+        &'a [(TopicPartition, Offset)],
+        &'a BTreeMap<TopicPartition, Offset>,
+    ),
     Punctuated(TaskId, TimestampMs),
     AdvancedTime(TaskId, Duration),
-    Allowed(TaskId, &'a Allowance),
+    /// The lanes of a task have these times.
+    Allowed(TaskId, &'a [i64]),
     CaughtUp(TaskId),
     Flushed(TaskId),
     /// A store reads its topic from this offset.

@@ -1,4 +1,4 @@
-//! How far the tasks before a repartition have got. `instance::watch` lets time follow them.
+//! How far the tasks before a feed have got. `instance::watch` makes promises from that.
 //!
 //! The order of the requests matters. The ends are read after the committed offsets. So they cover
 //! all records that those commits have written, and a task whose offsets reach the ends of its
@@ -9,100 +9,73 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{Cluster, Error, Offset, OffsetSpec, Str, TimestampMs, TopicPartition};
 use env::Env;
 use topology::Plan;
-use topology::runtime::Feed;
+use topology::runtime::InputOffset;
 use types::mutant;
 
 use crate::lookup;
 use crate::topics::{self, Sizes};
 
-/// The inputs of a subtopology for which its time waits. There are none if all its records come in
-/// the order of one partition.
-pub(crate) fn held_inputs<'a>(plan: &'a Plan, subtopology: usize, sizes: &Sizes) -> &'a [usize] {
-    let timed = &plan.subtopologies()[subtopology].timed_inputs[..];
-    let (mut reader, mut inputs) = (subtopology, timed);
-    while let [input] = inputs {
-        let Some(feed) = feed_of(plan, reader, *input) else {
-            return &[];
-        };
-        if writers(plan, feed, sizes) > 1 {
-            break;
-        }
-        (reader, inputs) = (feed.writer, &feed.inputs);
-    }
-    timed
-}
-
-pub(crate) fn feed_of(plan: &Plan, subtopology: usize, input: usize) -> Option<&Feed> {
-    plan.feeds()
-        .iter()
-        .find(|it| it.topic == topic_of(plan, subtopology, input))
-}
-
-fn topic_of(plan: &Plan, subtopology: usize, input: usize) -> &str {
-    let topic = plan.subtopologies()[subtopology].inputs().nth(input);
-    topic.expect("the subtopology has the input")
-}
-
-/// How many tasks write a feed.
-fn writers(plan: &Plan, feed: &Feed, sizes: &Sizes) -> i32 {
-    let topics = feed
-        .inputs
-        .iter()
-        .map(|it| topic_of(plan, feed.writer, *it));
-    topics
-        .filter_map(|it| sizes.get(it).copied())
-        .max()
-        .unwrap_or(0)
-}
+pub(crate) const NEVER: TimestampMs = TimestampMs(i64::MAX);
 
 /// A topic whose readers must get to its end.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Stage {
-    topic: Str,
-    /// Whether they must also have released their time. A reader that in turn waits for the waiting
-    /// task cannot do that first.
-    needs_settling: bool,
+    pub topic: Str,
+    /// The feed through which its records go on.
+    feed: usize,
 }
 
-/// The topics before a feed of `reader`. Each comes after those that lead to it.
-pub(crate) fn stages(plan: &Plan, reader: usize, feed: &Feed) -> Vec<Stage> {
-    let mut after = BTreeSet::from([reader]);
-    for _ in plan.feeds() {
-        for feed in plan.feeds().iter() {
-            let mut all = plan.subtopologies().iter();
-            let next = all.position(|it| it.inputs().any(|topic| topic == feed.topic));
-            after.extend(next.filter(|_| after.contains(&feed.writer)));
+/// The topics before a topic. Each comes after those that lead to it.
+pub(crate) fn stages(plan: &Plan, topic: &str) -> Vec<Stage> {
+    let mut all = Vec::new();
+    for (feed, it) in (plan.feeds().iter().enumerate()).filter(|(_, it)| it.topic == topic) {
+        let own = it.inputs.iter().map(|it| Stage {
+            topic: it.into(),
+            feed,
+        });
+        for stage in it.inputs.iter().flat_map(|it| stages(plan, it)).chain(own) {
+            if !all.contains(&stage) {
+                all.push(stage);
+            }
         }
     }
-    let stage = |(topic, subtopology): &(String, usize)| Stage {
-        topic: topic.into(),
-        needs_settling: !after.contains(subtopology),
-    };
-    feed.upstream.iter().map(stage).collect()
+    all
+}
+
+/// What the waiting tasks of an instance want to know.
+#[derive(Default)]
+pub(crate) struct Question {
+    /// The topics whose offsets and ends it wants.
+    pub stages: BTreeSet<Str>,
+    /// The topics whose offsets it wants.
+    pub related: BTreeSet<Str>,
+    /// The partitions whose ends it wants.
+    pub own: BTreeSet<TopicPartition>,
 }
 
 /// The committed offsets of some topics, and then the ends of those and others.
 #[derive(Default)]
 pub(crate) struct Progress {
     sizes: Sizes,
-    /// The offset, and the settled offset.
-    committed: BTreeMap<TopicPartition, (Offset, Offset)>,
-    /// By the name of a feed and the partition of its writer.
-    times: BTreeMap<TopicPartition, TimestampMs>,
+    committed: BTreeMap<TopicPartition, Committed>,
+    /// By the feed and the partition of its writer: the last time before a timer is due.
+    limits: BTreeMap<(usize, i32), TimestampMs>,
     pub ends: BTreeMap<TopicPartition, Offset>,
 }
 
+struct Committed {
+    offset: Offset,
+    time: Option<TimestampMs>,
+    newest: Option<TimestampMs>,
+}
+
 impl Progress {
-    /// `own` are the held inputs of the waiting tasks.
     pub async fn read<E: Env>(
         cluster: &mut Cluster<E>,
         plan: &Plan,
-        stages: &[Stage],
-        own: Vec<TopicPartition>,
+        question: Question,
     ) -> Result<Progress, Error> {
-        let names = Vec::from_iter(BTreeSet::from_iter(
-            stages.iter().map(|it| it.topic.clone()),
-        ));
+        let names = Vec::from_iter(question.stages.union(&question.related).cloned());
         // A new partition can have records before it has a task.
         let sizes = match names.is_empty() {
             true => Sizes::new(),
@@ -116,89 +89,98 @@ impl Progress {
             progress.sizes.insert(name, size);
         }
         for it in lookup::committed(cluster, plan, &partitions).await? {
-            let is_input = |feed: &&Feed| {
-                feed.inputs
-                    .iter()
-                    .any(|input| it.at.topic == topic_of(plan, feed.writer, *input))
-            };
-            for feed in plan.feeds().iter().filter(is_input) {
-                let writer = TopicPartition::new(feed.topic.as_str(), it.at.partition);
-                progress
-                    .times
-                    .extend(it.time_of(&feed.topic).map(|time| (writer, time)));
-            }
-            progress
-                .committed
-                .insert(it.at.clone(), (it.offset, it.settled()));
+            progress.note(plan, &it);
         }
-        partitions.extend(own);
+        partitions.retain(|it| question.stages.contains(&it.topic) && !question.own.contains(it));
+        partitions.extend(question.own);
         let ends = lookup::offsets(cluster, &partitions, OffsetSpec::Latest).await?;
         progress.ends = partitions.into_iter().zip(ends).collect();
         Ok(progress)
     }
 
-    /// Whether the readers of a topic have got to the ends that it had at `earlier`.
-    pub fn has_passed(&self, stage: &Stage, earlier: &Progress) -> bool {
-        (0..earlier.sizes[&stage.topic]).all(|partition| self.has_read(stage, partition, earlier))
+    fn note(&mut self, plan: &Plan, it: &InputOffset) {
+        for (index, feed) in plan.feeds().iter().enumerate() {
+            if feed.inputs.iter().any(|topic| it.at.topic == *topic)
+                && let Some(due) = it.due(&feed.topic)
+                && !mutant!("streams-time-passes-a-kept-result")
+            {
+                self.limits
+                    .insert((index, it.at.partition), TimestampMs(due.0 - 1));
+            }
+        }
+        let committed = Committed {
+            offset: it.offset,
+            time: it.time(),
+            newest: it.newest(),
+        };
+        self.committed.insert(it.at.clone(), committed);
     }
 
-    fn has_read(&self, stage: &Stage, partition: i32, earlier: &Progress) -> bool {
-        let at = TopicPartition::new(stage.topic.clone(), partition);
-        let (offset, settled) = self
+    /// The time of the newest record that the readers of these topics have got.
+    pub fn newest(&self, topics: &BTreeSet<Str>) -> TimestampMs {
+        let all = self
             .committed
-            .get(&at)
-            .copied()
-            .unwrap_or((Offset(0), Offset(0)));
-        let reached = if stage.needs_settling {
-            settled
-        } else {
-            offset
-        };
-        earlier.ends.get(&at).is_none_or(|end| reached >= *end)
-            || mutant!("streams-time-passes-a-lagging-task")
+            .iter()
+            .filter(|(at, _)| topics.contains(&at.topic));
+        all.filter_map(|(_, it)| it.newest)
+            .max()
+            .unwrap_or(TimestampMs::NONE)
     }
 
-    /// No older record will follow the current ends of a feed, if the sources are in order.
+    /// A partition whose reader has not got to the end that it had at `earlier`.
+    pub fn unfinished(&self, stage: &Stage, earlier: &Progress) -> Option<TopicPartition> {
+        let mut all = earlier.partitions(&stage.topic);
+        all.find(|at| !self.has_read(at, earlier))
+    }
+
+    /// How far time can go before a timer that reads a stage is due, and the partition of that timer.
+    pub fn limit(&self, stage: &Stage) -> (TimestampMs, i32) {
+        let limits = self.limits.range((stage.feed, 0)..(stage.feed + 1, 0));
+        (limits.map(|((_, partition), it)| (*it, *partition)).min()).unwrap_or((NEVER, 0))
+    }
+
+    /// No earlier record will follow the current ends of a topic, if the sources are in order.
     ///
-    /// `seen` is a time that the reader had seen before these requests. A writer without input holds
-    /// nothing back up to there: its next record is written after the one that had this time.
-    pub fn time_of(
-        &self,
-        plan: &Plan,
-        feed: &Feed,
-        stages: &[Stage],
-        seen: TimestampMs,
-    ) -> TimestampMs {
-        let is_input = |stage: &&Stage| {
-            feed.inputs
+    /// `seen` is the time of a record that was written before these ends were read. A writer without
+    /// input holds nothing back up to there, because its next record is written after that one.
+    /// `margin` is 1 if a record with exactly the time of a busy writer must not follow either.
+    pub fn time_of(&self, plan: &Plan, topic: &str, seen: TimestampMs, margin: i64) -> TimestampMs {
+        let mut time = NEVER;
+        for (index, feed) in (plan.feeds().iter().enumerate()).filter(|(_, it)| it.topic == topic) {
+            let before = Vec::from_iter(feed.inputs.iter().flat_map(|it| stages(plan, it)));
+            let is_idle = before.iter().all(|it| self.unfinished(it, self).is_none());
+            let idle_time = before
                 .iter()
-                .any(|it| stage.topic == topic_of(plan, feed.writer, *it))
-        };
-        let (inputs, mut others): (Vec<_>, Vec<_>) = stages.iter().partition(is_input);
-        // An input of the writer can also lead to another one.
-        let leads_on = |stage: &&Stage| {
-            let mut feeds = feed
+                .map(|it| self.limit(it).0)
+                .fold(seen, Ord::min);
+            let mut writers = BTreeMap::<i32, Vec<TopicPartition>>::new();
+            for at in feed
                 .inputs
                 .iter()
-                .filter_map(|it| feed_of(plan, feed.writer, *it));
-            feeds.any(|it| it.upstream.iter().any(|(topic, _)| stage.topic == *topic))
-        };
-        others.extend(inputs.iter().copied().filter(leads_on));
-        let are_others_idle = others.iter().all(|it| self.has_passed(it, self));
-        let time = |partition| {
-            let committed = self
-                .times
-                .get(&TopicPartition::new(feed.topic.as_str(), partition));
-            let is_idle =
-                are_others_idle && inputs.iter().all(|it| self.has_read(it, partition, self));
-            committed
-                .copied()
-                .max(is_idle.then_some(seen))
-                .unwrap_or(TimestampMs::NONE)
-        };
-        (0..writers(plan, feed, &self.sizes))
-            .map(time)
-            .min()
-            .unwrap_or(TimestampMs::NONE)
+                .flat_map(|it| self.partitions(&it.into()))
+            {
+                writers.entry(at.partition).or_default().push(at);
+            }
+            for (partition, inputs) in writers {
+                let committed = inputs.iter().map(|at| self.committed.get(at)?.time).min();
+                let committed = committed.flatten().map(|it| TimestampMs(it.0 - margin));
+                let is_idle = is_idle && inputs.iter().all(|at| self.has_read(at, self));
+                let own = committed.max(is_idle.then_some(idle_time));
+                let limit = self.limits.get(&(index, partition)).copied();
+                time = time.min(own.unwrap_or(TimestampMs::NONE).min(limit.unwrap_or(NEVER)));
+            }
+        }
+        time
+    }
+
+    fn partitions(&self, topic: &Str) -> impl Iterator<Item = TopicPartition> + use<> {
+        let topic = topic.clone();
+        (0..self.sizes[&topic]).map(move |it| TopicPartition::new(topic.clone(), it))
+    }
+
+    fn has_read(&self, at: &TopicPartition, earlier: &Progress) -> bool {
+        let reached = self.committed.get(at).map_or(Offset(0), |it| it.offset);
+        earlier.ends.get(at).is_none_or(|end| reached >= *end)
+            || mutant!("streams-time-passes-a-lagging-task")
     }
 }

@@ -6,6 +6,7 @@ use client::{
     Acks, Client, Config, ConsumerOptions, GroupOptions, Isolation, Reset, TransactionOptions,
 };
 use env::Env;
+use topology::Plan;
 
 use crate::error::{Result, StreamsError};
 use crate::streams::Options;
@@ -15,7 +16,7 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The client that an instance works with.
 pub(crate) fn configure<E: Env>(
     client: &Client<E>,
-    application: &str,
+    plan: &Plan,
     options: &mut Options,
 ) -> Result<Client<E>> {
     let mut config = client.config().clone();
@@ -33,8 +34,15 @@ pub(crate) fn configure<E: Env>(
         Some("purge_interval must be above zero".to_owned())
     } else if own_timeout.is_some_and(|own| own != timeout) {
         Some("transaction.timeout.ms of the client differs from `transaction_timeout`; set one of them".to_owned())
+    } else if let Some(name) = plan
+        .operator_without_order()
+        .filter(|_| !options.has_javas_time)
+    {
+        Some(format!(
+            "`{name}` needs its records in order, but gets the records of one input both directly and through a topic, so its results would depend on lag. Call `repartition` on the direct stream before it, or accept that with `time_as_in_java`"
+        ))
     } else {
-        unusable(&config, application).map(|(name, why)| {
+        unusable(&config, plan).map(|(name, why)| {
             format!("a stream application cannot follow the client's setting {name}: {why}. Give it a client without this setting")
         })
     };
@@ -55,7 +63,10 @@ pub(crate) fn configure<E: Env>(
 }
 
 /// The first setting that differs from its default and would have no effect, with the reason.
-fn unusable(config: &Config, application: &str) -> Option<(&'static str, &'static str)> {
+fn unusable(config: &Config, plan: &Plan) -> Option<(&'static str, &'static str)> {
+    let (application, consumer) = (plan.application(), &config.consumer);
+    let mut sources = plan.subtopologies().iter().flat_map(|it| &it.source_topics);
+    let skips_history = consumer.has_chosen_reset && consumer.reset == Reset::Latest;
     let (group, default) = (&config.group, GroupOptions::new(""));
     let by_brokers = "the brokers decide this for a streams group";
     let exactly_once = "transactions need its default";
@@ -71,6 +82,7 @@ fn unusable(config: &Config, application: &str) -> Option<(&'static str, &'stati
         ("group.protocol", group.protocol != default.protocol, "it uses the protocol of streams groups"),
         ("auto.commit.interval.ms", group.auto_commit.is_some() && group.auto_commit != default.auto_commit, "use `commit_interval`"),
         ("max.poll.records", config.consumer.poll_records_max != ConsumerOptions::default().poll_records_max, "work is sliced by time"),
+        ("auto.offset.reset", skips_history && !sources.all(|it| plan.starts_at_end(it)), "`Source::start_at_end` skips the history of an input"),
         ("acks", config.producer.acks != Acks::All, exactly_once),
         ("enable.idempotence", !config.producer.idempotent, exactly_once),
     ];

@@ -22,7 +22,7 @@ use crate::view::Local;
 ///
 /// It takes its connections and timeouts from the [`Client`]. It always reads only committed
 /// records. It reads a new input from its start, unless [`Source::start_at_end`](topology::Source::start_at_end)
-/// says otherwise: `auto.offset.reset=latest` cannot do that, because it is the client's default.
+/// says otherwise, so it refuses the property `auto.offset.reset=latest`.
 /// With `auto.offset.reset=none`, a missing offset stops the application. It refuses the settings
 /// of a consumer group that it cannot follow.
 #[must_use = "`run` starts the application"]
@@ -83,7 +83,8 @@ impl<E: Env> Streams<E> {
     /// Where to keep the stores. Default: in memory, so that each start restores them.
     ///
     /// A backend with files also keeps the identity of the instance. After a crash, the instance
-    /// gets its tasks back without waiting for a session timeout. So never copy its directory.
+    /// gets its tasks back without waiting for a session timeout. A copy of the directory of
+    /// `Fjall` keeps the state, and gets another identity.
     pub fn state(mut self, backend: impl Backend) -> Self {
         self.backend = Box::new(backend);
         self
@@ -103,15 +104,16 @@ impl<E: Env> Streams<E> {
         self
     }
 
-    /// Lets each operator follow the largest timestamp that it has seen, as Kafka Streams does. Behind
-    /// a repartition, the records of a slow or crashed task are then late. Default: time waits for
-    /// the input that the application has not processed.
+    /// Processes records as they arrive, and lets each operator follow the largest timestamp that it
+    /// has seen, as Kafka Streams does. The results then depend on lag and crashes. Default: time and
+    /// records wait for the earlier input that the application has not processed.
     pub fn time_as_in_java(mut self) -> Self {
         self.options.has_javas_time = true;
         self
     }
 
-    /// Treats a record as bad if its timestamp is further ahead of the clock. Default: no limit.
+    /// Treats a record as bad if its timestamp is further ahead of the clock. Default: 15 min, but only
+    /// for a record that reaches a window, a join of streams, a suppression or an expiring store.
     ///
     /// It also repairs the committed time after such a record: the windows that it has closed open
     /// again.
@@ -134,7 +136,9 @@ impl<E: Env> Streams<E> {
     }
 
     /// Commits early when outputs and state changes take this much memory. One such buffer fills
-    /// while the one before is committed. A fetch takes a 32nd of it from each input. Default: 8 MiB.
+    /// while the one before is committed. A fetch takes a 32nd of it from each input. The records that
+    /// wait for their turn take four times as much, or an eighth for each input if that is more.
+    /// Default: 8 MiB.
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.options.buffer_bytes = bytes;
         self
@@ -209,7 +213,7 @@ impl<E: Env> Streams<E> {
         });
         let mut options = self.options;
         let result = async {
-            let client = configure(&self.client, self.plan.application(), &mut options)?;
+            let client = configure(&self.client, &self.plan, &mut options)?;
             let run = || {
                 let (client, plan, options) = (client.clone(), self.plan.clone(), options.clone());
                 let (local, handle) = (local.clone(), self.handle.clone());

@@ -73,18 +73,19 @@ pub use task::TaskOptions;
 
 /// What a program needs to run a [`Plan`]: its topics, its stores and its tasks.
 pub mod runtime {
-    #[doc(hidden)]
-    pub use crate::graph::flow::Feed;
     pub use crate::graph::plan::{CopartitionGroup, InternalTopic, Subtopology};
+    #[doc(hidden)]
+    pub use crate::graph::{flow::Feed, promised::Promised};
     pub use crate::state::spec::StoreSpec;
     pub use crate::state::{Change, MemoryState, State, StateError, StoreId};
-    pub use crate::task::commit::{Commit, InputOffset};
+    pub use crate::task::commit::Commit;
+    pub use crate::task::entries::InputOffset;
     pub use crate::task::work::Output;
     #[doc(hidden)]
     pub use crate::task::{
         LateRecord,
-        setup::{Refusal, Setup},
-        time::{Allowance, Mark},
+        input::Promise,
+        setup::{Refusal, Setup, Time},
         topics::{FixedTopics, Known, TopicFacts, Topics},
     };
     pub use crate::task::{Task, TaskId, TaskOptions};

@@ -14,7 +14,7 @@ use streams_runtime::{Memory, Streams, StreamsError};
 use topology::Plan;
 
 use crate::trace::{RECEIPTS, Trace, Watcher};
-use crate::{Violations, results, stores, time};
+use crate::{Violations, results, stores};
 
 type MakePlan = Arc<dyn Fn(&SimEnv) -> Plan + Send + Sync>;
 type Configure = Arc<dyn Fn(Streams<SimEnv>) -> Streams<SimEnv> + Send + Sync>;
@@ -118,22 +118,6 @@ impl Deployment {
             commits_per_crash: Arc::default(),
             deployment: self,
         };
-        if application
-            .plan
-            .subtopologies()
-            .iter()
-            .any(|it| !it.timed_inputs.is_empty())
-        {
-            let (bootstrap, plan, trace) = (
-                w.bootstrap(),
-                application.plan.clone(),
-                application.trace.clone(),
-            );
-            w.run(|env| async move {
-                let watch = time::watch_sources(env.clone(), bootstrap, plan, partitions, trace);
-                env.spawner().spawn("sources", watch);
-            });
-        }
         for index in 0..application.deployment.instances {
             let process = Process {
                 index,

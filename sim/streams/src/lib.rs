@@ -24,7 +24,7 @@
 //! });
 //! ```
 //!
-//! [`Application::heal_and_verify`] checks the invariants ST1 to ST8 of `docs/internals/streams.md`.
+//! [`Application::heal_and_verify`] checks the invariants ST1 to ST9 of `docs/internals/streams.md`.
 //! For that it runs the topology again, without faults. So operators must give the same results for
 //! the same records, and only the application may write its outputs. The second run finishes each
 //! call of `map_async` before the next record, so results must not depend on how long a call takes.

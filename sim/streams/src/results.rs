@@ -109,15 +109,13 @@ fn judge_owners(tasks: &BTreeMap<TaskId, Vec<Work>>, violations: &mut Violations
 }
 
 fn judge_input(written: &[ConsumerRecord], taken: &[ConsumerRecord], violations: &mut Violations) {
-    let mut last: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();
-    for record in taken {
+    let mut seen = BTreeSet::new();
+    if let Some(record) = taken.iter().find(|it| !seen.insert((&it.at, it.offset))) {
         let (at, offset) = (&record.at, record.offset);
-        if let Some(before) = last.insert(at, offset).filter(|before| *before >= offset) {
-            violations.note(
-                "ST1",
-                format!("offset {offset} of {at} was committed after {before}"),
-            );
-        }
+        violations.note(
+            "ST1",
+            format!("offset {offset} of {at} was committed twice"),
+        );
     }
     let places = |records: &[ConsumerRecord]| -> BTreeSet<(TopicPartition, Offset)> {
         records
@@ -196,7 +194,7 @@ async fn replay(
         let mut task = new_task(&plan, id, &start, &stores)?;
         let mut steps = commits.iter().flat_map(|work| &work.steps);
         let notices_starts = task.next_punctuation().is_some()
-            || steps.any(|(it, _)| matches!(it, Step::Idle(_) | Step::Allowance(_)))
+            || steps.any(|(it, _)| matches!(it, Step::Idle(_) | Step::Times(_)))
             || commits.iter().any(|it| !it.start.setup.refused.is_empty());
         for work in commits {
             // What follows the wall clock or the brokers begins anew with each start. Nothing else
@@ -254,7 +252,7 @@ async fn repeat(task: &mut Task, stores: &Stores, step: Step) -> Result<(), Task
         }
         Step::Punctuation(now) => task.punctuate(stores, now)?,
         Step::Idle(by) => task.advance_time(stores, by)?,
-        Step::Allowance(allowance) => task.allow(&allowance),
+        Step::Times(times) => task.allow(times),
         Step::CatchUp => task.catch_up(stores)?,
         Step::Flush => task.flush_caches(stores)?,
     }

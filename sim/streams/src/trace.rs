@@ -3,7 +3,7 @@
 //! An instance does not always learn whether a transaction was committed. So each transaction also
 //! writes a receipt with its number. The committed receipts tell which steps count, and their order.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use streams_runtime::Handle;
 use streams_runtime::observer::{Event, Observer};
 use tokio::sync::Notify;
 use topology::runtime::{
-    Allowance, FixedTopics, InputOffset, Setup, State, StoreId, StoreSpec, TaskId, TopicFacts,
+    FixedTopics, InputOffset, Setup, State, StoreId, StoreSpec, TaskId, Time, TopicFacts,
 };
 use topology::{Plan, TaskError, TaskOptions};
 
@@ -31,12 +31,9 @@ pub(crate) struct Trace(Mutex<Log>);
 
 #[derive(Default)]
 pub(crate) struct Log {
-    /// Counts starts, seals and the first sights of records, to order them.
+    /// Counts starts and seals, to order them.
     clock: u64,
-    /// When each source record was first seen, by an instance or by the test.
-    pub written: BTreeMap<(TopicPartition, Offset), u64>,
-    /// When an instance first fetched it.
-    pub fetched: BTreeMap<(TopicPartition, Offset), u64>,
+    pub trusts: BTreeSet<Trust>,
     /// How often each task has started.
     pub starts: BTreeMap<TaskId, usize>,
     /// By the number of the receipt.
@@ -48,6 +45,14 @@ pub(crate) struct Log {
     pub repeated_reads: Vec<(usize, String)>,
     batches: u64,
     stored: BTreeMap<(usize, TopicPartition), Offset>,
+}
+
+/// See [`Event::Trusted`].
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Trust {
+    pub time: TimestampMs,
+    pub after: Vec<(TopicPartition, Offset)>,
+    pub ends: Positions,
 }
 
 /// What a task has done for one transaction.
@@ -74,7 +79,7 @@ pub(crate) enum Step {
     Record(usize, ConsumerRecord, TimestampMs),
     Punctuation(TimestampMs),
     Idle(Duration),
-    Allowance(Allowance),
+    Times(Vec<i64>),
     CatchUp,
     Flush,
 }
@@ -87,17 +92,6 @@ pub(crate) struct StoreCopy {
 }
 
 impl Trace {
-    /// Notes that a source record is in its topic.
-    pub fn note_written(&self, record: &ConsumerRecord, is_fetched: bool) {
-        let log = &mut *lock(&self.0);
-        log.clock += 1;
-        let place = (record.at.clone(), record.offset);
-        if is_fetched {
-            log.fetched.entry(place.clone()).or_insert(log.clock);
-        }
-        log.written.entry(place).or_insert(log.clock);
-    }
-
     pub fn take(&self) -> Log {
         std::mem::take(&mut lock(&self.0))
     }
@@ -115,7 +109,6 @@ pub(crate) struct Watcher {
 #[derive(Default)]
 struct Open {
     work: BTreeMap<TaskId, Work>,
-    queues: BTreeMap<(TaskId, usize), VecDeque<ConsumerRecord>>,
     globals: Arc<Positions>,
 }
 
@@ -209,7 +202,6 @@ impl Observer for Watcher {
                     sealed: 0,
                 };
                 open.work.insert(task, work);
-                open.queues.retain(|(owner, _), _| *owner != task);
             }
             Event::SetUp(task, setup, named) => {
                 let mut open = lock(&self.open);
@@ -222,30 +214,20 @@ impl Observer for Watcher {
                     .fold(TopicFacts::unlimited(1), TopicFacts::stricter);
                 others.needs_key = false;
                 own.topics = Some(Arc::new(FixedTopics { named, others }));
-                // The steps have all changes of the allowance.
-                own.ordered_inputs.clear();
+                // The steps have the order of the records, and all changes of the time.
+                if own.time == Time::Waiting {
+                    own.time = Time::Given;
+                }
             }
-            Event::Allowed(task, it) => lock(&self.open).note(task, Step::Allowance(it.clone())),
+            Event::Allowed(task, it) => lock(&self.open).note(task, Step::Times(it.to_vec())),
             Event::CaughtUp(task) => lock(&self.open).note(task, Step::CatchUp),
             Event::Flushed(task) => lock(&self.open).note(task, Step::Flush),
-            Event::Queued(task, input, record) => {
-                if input
-                    < self.plan.subtopologies()[task.subtopology]
-                        .source_topics
-                        .len()
-                {
-                    self.trace.note_written(record, true);
-                }
-                let queues = &mut lock(&self.open).queues;
-                (queues.entry((task, input)).or_default()).push_back(record.clone());
+            Event::Took(task, input, record, now) => {
+                lock(&self.open).note(task, Step::Record(input, record.clone(), now));
             }
-            Event::Took(task, input, now) => {
-                let mut open = lock(&self.open);
-                let record = (open.queues.get_mut(&(task, input))).and_then(VecDeque::pop_front);
-                open.note(
-                    task,
-                    Step::Record(input, record.expect("it was queued"), now),
-                );
+            Event::Trusted(time, after, ends) => {
+                let (after, ends) = (after.to_vec(), ends.clone());
+                (lock(&self.trace.0).trusts).insert(Trust { time, after, ends });
             }
             Event::Punctuated(task, now) => lock(&self.open).note(task, Step::Punctuation(now)),
             Event::AdvancedTime(task, by) => lock(&self.open).note(task, Step::Idle(by)),

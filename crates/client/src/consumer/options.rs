@@ -47,6 +47,9 @@ pub struct ConsumerOptions {
     pub isolation: Isolation,
     /// What to do if the log does not contain a position. Default: start from the end.
     pub reset: Reset,
+    /// Whether a property has set `reset`. A stream application has another default.
+    #[doc(hidden)]
+    pub has_chosen_reset: bool,
     /// How long a broker waits until it has `fetch_bytes_min`. Default: 500 ms.
     pub fetch_wait: Duration,
     /// A broker answers at once if it has this many bytes. Default: 1.
@@ -72,6 +75,7 @@ impl Default for ConsumerOptions {
         ConsumerOptions {
             isolation: Isolation::ReadUncommitted,
             reset: Reset::Latest,
+            has_chosen_reset: false,
             fetch_wait: Duration::from_millis(500),
             fetch_bytes_min: 1,
             fetch_bytes_max: 50 * 1024 * 1024,

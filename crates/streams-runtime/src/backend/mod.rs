@@ -69,6 +69,12 @@ pub trait Backend: Send + Sync + 'static {
         self.flush()
     }
 
+    /// Tells these files from a copy of them. A copy must not take the identity of the instance that
+    /// has written them, or the two would fence each other.
+    fn place(&self) -> io::Result<Option<String>> {
+        Ok(None)
+    }
+
     /// The length of the longest key that the backend can keep.
     fn key_bytes_max(&self) -> usize {
         usize::MAX

@@ -1,10 +1,11 @@
 //! Takes on new tasks: decides whether their local state can stay, and starts them once restored.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::{Offset, TopicPartition};
 use env::Env;
-use topology::runtime::{InputOffset, Setup, StoreSpec, Task, TaskId};
+use topology::runtime::{InputOffset, Setup, StoreId, StoreSpec, Task, TaskId, Time};
 use types::mutant;
 
 use super::Instance;
@@ -16,7 +17,9 @@ use crate::error::{Result, StreamsError, is_temporary};
 use crate::job::Job;
 use crate::lookup::{self, Found, Role, Survey};
 use crate::observer::Event;
-use crate::progress;
+
+/// Without `future_max`, an operator with a time refuses a record that is further ahead of the clock.
+const FUTURE_DEFAULT: Duration = Duration::from_mins(15);
 
 /// Where a task starts in an input.
 pub(super) struct Start {
@@ -67,6 +70,7 @@ impl<E: Env> Instance<E> {
     }
 
     async fn on_found(&mut self, found: Found) -> Result<()> {
+        self.check_state(&found)?;
         let plan = self.plan.clone();
         for role in found.roles.iter().copied() {
             let starts = match self.starts(role, &found) {
@@ -115,6 +119,10 @@ impl<E: Env> Instance<E> {
                 spaces: spaces.into(),
                 readers,
                 starts,
+                logged: (role.stores(&plan))
+                    .filter(|it| role.task().is_some_and(|id| found.has_records(it, id)))
+                    .map(|it| it.id)
+                    .collect(),
             };
             task.inspect(|task| restoring.expire_as(task));
             self.restoring.insert(role, restoring);
@@ -262,20 +270,13 @@ impl<E: Env> Instance<E> {
             let task = Task::new(&self.plan, id, &self.options.task, &committed, now)?;
             self.observe(Event::Started(id, &self.options.task, &committed, now));
             let (setup, observer) = (
-                self.setup(&task, &restored.starts),
+                self.setup(&task, &restored.starts, restored.logged),
                 self.options.observer.clone(),
             );
             if let Some(observer) = &observer {
                 observer.observe(Event::SetUp(id, &setup, self.limits.known()));
             }
-            let mut running = Running::new(
-                task,
-                setup,
-                &self.plan,
-                spaces,
-                self.handle.wake(),
-                observer,
-            );
+            let mut running = Running::new(task, setup, spaces, self.handle.wake(), observer);
             for start in restored.starts {
                 // A later run must not start at a later end, and other tasks wait for this offset.
                 if start.committed.is_none() && (start.offset.0 > 0 || start.first_size.is_some()) {
@@ -297,28 +298,19 @@ impl<E: Env> Instance<E> {
         Ok(())
     }
 
-    fn setup(&self, task: &Task, starts: &[Start]) -> Setup {
+    fn setup(&self, task: &Task, starts: &[Start], logged: Vec<StoreId>) -> Setup {
         let (id, mut setup) = (task.id(), Setup::default());
         if !self.options.has_javas_time {
-            let exists = |input: &usize| starts.iter().any(|it| it.at == task.inputs()[*input]);
-            let held = progress::held_inputs(&self.plan, id.subtopology, &self.sizes);
-            setup.held_inputs = held.iter().copied().filter(exists).collect();
+            (setup.time, setup.future_default) = (Time::Waiting, Some(FUTURE_DEFAULT));
         }
-        let sources = self.plan.subtopologies()[id.subtopology]
-            .source_topics
-            .len();
-        setup.ordered_inputs = setup
-            .held_inputs
-            .iter()
-            .copied()
-            .filter(|it| *it < sources)
-            .collect();
+        (setup.logged, setup.keeps_taken) = (logged, self.options.observer.is_some());
+        let runs_ahead = setup.time == Time::Waiting && self.plan.runs_ahead(id.subtopology);
         // A tool has set the offsets, and has dropped the times. The newest entry of a store tells
         // its time, unless the time was held back, or all input is to be processed again.
         let mut committed = starts.iter().flat_map(|it| &it.committed).peekable();
         let has_lost_times = committed.peek().is_some() && !committed.any(InputOffset::has_times);
-        setup.restarts_times = has_lost_times
-            && (!setup.held_inputs.is_empty() || starts.iter().all(|it| it.is_at_start));
+        setup.restarts_times =
+            has_lost_times && (runs_ahead || starts.iter().all(|it| it.is_at_start));
         if setup.restarts_times
             && Role::Active(id)
                 .stores(&self.plan)

@@ -7,10 +7,10 @@
 //! | Module | Part of a turn |
 //! |---|---|
 //! | `group` | joins, follows the assignment, and gives up tasks |
-//! | `adopt` | checks the local state of new tasks, and starts those that are restored |
+//! | `adopt`, `state_checks` | checks the local state of new tasks, and starts those that are restored |
 //! | `restore` | reads changelogs and global topics into the backend |
 //! | `process`, `running` | feeds the running tasks, and lets them work |
-//! | `watch` | lets the time of a task follow the tasks before it |
+//! | `watch` | tells a task how far the tasks before it have got |
 //! | `commit` | starts a transaction, and applies it to the backend when it is committed |
 //! | `refusals`, `report` | finds a record that a broker refuses; counts and logs committed work |
 //! | `upkeep` | purges repartition topics, and deletes unused state |
@@ -22,6 +22,7 @@ mod group;
 
 mod adopt;
 mod restore;
+mod state_checks;
 
 mod commit;
 mod process;
@@ -165,7 +166,7 @@ impl<E: Env> Instance<E> {
             refusals: Refusals::default(),
             report: Report::default(),
             limits: Limits::new(&client, &plan),
-            watching: Watching::new(now),
+            watching: Watching::new(),
             turns: 0,
             upkeep: Upkeep::new(now, env.clock().wall().0, &options),
             failure: None,
@@ -360,7 +361,7 @@ impl<E: Env> Instance<E> {
         let trouble = (self.obstacle.as_ref().map(|(_, why)| why.clone()))
             .or_else(|| self.failure.clone())
             .or_else(|| Some(format!("cannot reach the group: {}", member?.trouble()?)))
-            .or_else(|| self.running.values().find_map(Running::trouble))
+            .or_else(|| self.running.values().find_map(|it| it.trouble(self.now())))
             .or_else(|| self.watching.trouble.clone())
             .or_else(|| self.inputs.trouble())
             .or_else(|| self.changelogs.trouble());
@@ -378,7 +379,7 @@ impl<E: Env> Instance<E> {
         let held = self
             .running
             .values()
-            .map(|it| it.watch.held_for(self.now()));
+            .filter_map(|it| Some(it.watch.as_ref()?.held_for(self.now())));
         metrics.time_held = held.max().unwrap_or_default();
         let restored = self.restoring.values().flat_map(Restoring::partitions);
         metrics.restore_lag = restored.filter_map(|at| self.changelogs.lag(at)).sum();

@@ -16,17 +16,23 @@ use crate::view::View;
 /// The tasks return to the main loop after the commit interval, within these limits.
 const SLICE_MIN: Duration = Duration::from_millis(10);
 const SLICE_MAX: Duration = Duration::from_millis(100);
+/// The records that wait for their turn take so many times `buffer_bytes`.
+const SORTED_BUFFERS: usize = 4;
 
 impl<E: Env> Instance<E> {
     /// Returns whether a task has worked.
     pub(super) async fn process(&mut self) -> Result<bool> {
         let (is_open, flushes) = (self.is_open_for_input(), self.is_commit_due());
         let (now, mono, mut due) = (self.wall(), self.now(), Vec::new());
+        let sorted: usize = self.running.values().map(Running::sorted_inputs).sum();
+        let buffer_bytes = self.options.buffer_bytes;
+        let sorted_bytes =
+            (buffer_bytes.saturating_mul(SORTED_BUFFERS) / sorted.max(1)).max(buffer_bytes / 8);
         for (role, running) in &mut self.running {
             let may_step = is_open && self.wanted.contains(role);
             running.retry_if_due(mono);
             if may_step {
-                running.feed(&self.inputs, self.options.close_when_idle);
+                running.feed(&mut self.inputs, sorted_bytes, self.options.close_when_idle);
             }
             if running.has_work(may_step, flushes, now) {
                 due.push((running.last_turn, *role, may_step));

@@ -20,6 +20,8 @@ pub(super) struct Restoring {
     pub readers: Vec<Reader>,
     /// Empty unless the task is active.
     pub starts: Vec<Start>,
+    /// The stores whose changelogs have records.
+    pub logged: Vec<StoreId>,
 }
 
 /// Follows one partition of the topic of a store.

@@ -8,12 +8,13 @@ use std::time::Duration;
 use client::{Offset, ProducerRecord, TimestampMs, TopicPartition};
 use env::{Env, Mono};
 use tokio::sync::Notify;
-use topology::runtime::{Allowance, Setup, Task};
+use topology::runtime::{Setup, Task};
 use topology::{Plan, TaskError};
 
 use super::watch::Watch;
 use crate::fetcher::Fetcher;
 use crate::observer::{Event, Observer};
+use crate::progress::Progress;
 use crate::topics::Sizes;
 use crate::view::{Spaces, View};
 
@@ -36,14 +37,15 @@ pub(super) struct Running {
     pub skipped: u64,
     /// Whether the commit in flight has work of this task.
     pub is_in_flight: bool,
-    pub watch: Watch,
+    /// `None` until the task is set up.
+    pub watch: Option<Watch>,
     /// The last turn in which it has worked.
     pub last_turn: u64,
     /// Until the first slice, because it can read whole stores.
     setup: Option<Setup>,
     stall: Option<Stall>,
     /// What the observer has last heard.
-    allowance: Allowance,
+    times: Vec<i64>,
     /// Whether a step may process a record.
     has_input: bool,
     idle: Option<Idle>,
@@ -109,7 +111,6 @@ impl Running {
     pub fn new(
         mut task: Task,
         setup: Setup,
-        plan: &Plan,
         spaces: Spaces,
         wake: &Arc<Notify>,
         observer: Option<Arc<dyn Observer>>,
@@ -119,11 +120,11 @@ impl Running {
             task.set_absent(index);
         }
         Running {
-            watch: Watch::new(plan, &task, &setup.held_inputs),
+            watch: None,
             setup: Some(setup),
             last_turn: 0,
             stall: None,
-            allowance: Allowance::default(),
+            times: Vec::new(),
             task,
             spaces,
             inputs: Vec::new(),
@@ -155,18 +156,43 @@ impl Running {
         });
     }
 
-    /// Moves fetched records to the queues of the task.
-    pub fn feed<E: Env>(&mut self, fetcher: &Fetcher<E>, close_when_idle: Option<Duration>) {
-        for input in &mut self.inputs {
+    pub fn is_set_up(&self) -> bool {
+        self.setup.is_none()
+    }
+
+    pub fn learn(&mut self, plan: &Plan, progress: &Arc<Progress>) {
+        if let Some(watch) = &mut self.watch {
+            self.has_input |= watch.learn(plan, &mut self.task, progress, self.observer.as_deref());
+        }
+    }
+
+    /// How many of its inputs are sorted.
+    pub fn sorted_inputs(&self) -> usize {
+        self.inputs
+            .iter()
+            .filter(|it| self.task.sorts(it.index))
+            .count()
+    }
+
+    /// Moves fetched records to the task. Each sorted input may keep `sorted_bytes` of them.
+    pub fn feed<E: Env>(
+        &mut self,
+        fetcher: &mut Fetcher<E>,
+        sorted_bytes: usize,
+        close_when_idle: Option<Duration>,
+    ) {
+        for input in self.inputs.iter_mut().filter(|_| self.setup.is_none()) {
+            let wanted = self.task.seek(input.index, QUEUED_MIN, sorted_bytes);
+            if let Some(offset) = wanted.filter(|it| *it != input.position) {
+                fetcher.assign(input.at.clone(), offset);
+                input.position = offset;
+            }
             let (mut position, mut has_lag) = (input.position, fetcher.lag(&input.at) != Some(0));
             input.drained_at = None;
-            if self.task.queued(input.index) < QUEUED_MIN {
+            if wanted.is_some() {
                 let fetched = fetcher.take(&input.at);
                 (position, has_lag) = (fetched.position, fetched.lag != Some(0));
                 for record in fetched.records {
-                    if let Some(observer) = &self.observer {
-                        observer.observe(Event::Queued(self.task.id(), input.index, &record));
-                    }
                     self.task.push(input.index, record);
                 }
                 let is_empty = self.task.queued(input.index) == 0;
@@ -203,7 +229,6 @@ impl Running {
     pub fn has_work(&self, may_step: bool, flushes: bool, now: TimestampMs) -> bool {
         let has_step = self.has_input
             || self.task.has_to_catch_up()
-            || self.watch.is_due(&self.task)
             || self.is_punctuation_due(now)
             || self.idle.as_ref().is_some_and(|it| !it.due.is_zero());
         self.setup.is_some()
@@ -247,12 +272,10 @@ impl Running {
         }
     }
 
-    pub fn trouble(&self) -> Option<String> {
-        Some(format!(
-            "in task {}, {}",
-            self.task.id(),
-            self.stall.as_ref()?.why
-        ))
+    pub fn trouble(&self, now: Mono) -> Option<String> {
+        let stall = self.stall.as_ref().map(|it| it.why.clone());
+        let why = stall.or_else(|| self.watch.as_ref()?.trouble(now))?;
+        Some(format!("in task {}, {why}", self.task.id()))
     }
 
     fn is_punctuation_due(&self, now: TimestampMs) -> bool {
@@ -295,8 +318,6 @@ impl Running {
             self.observe(Event::Flushed(id));
         }
         if slice.may_step {
-            // Before anything starts new calls.
-            self.let_time_pass();
             if self.is_punctuation_due(slice.now) {
                 self.task.punctuate(state, slice.now)?;
                 self.observe(Event::Punctuated(id, slice.now));
@@ -321,7 +342,6 @@ impl Running {
                 return Ok(());
             }
             is_first = false;
-            self.let_time_pass();
             if self.task.has_to_catch_up() {
                 self.task.catch_up(state)?;
                 self.observe(Event::CaughtUp(id));
@@ -338,25 +358,18 @@ impl Running {
         }
     }
 
-    fn let_time_pass(&mut self) {
-        self.watch.let_time_pass(&mut self.task);
-        self.observe_allowance();
-    }
-
     fn step(&mut self, slice: &Slice, records_max: usize) -> Result<usize, TaskError> {
         if self.observer.is_none() {
             return self
                 .task
                 .step_until(&slice.view, slice.now, records_max, &slice.is_over);
         }
-        // An observer learns the order of the records from the lengths of the queues.
+        // An observer learns of each record.
         for count in 0..records_max {
-            let queued = |task: &Task| (0..task.inputs().len()).map(|it| task.queued(it)).collect();
-            let before: Vec<usize> = queued(&self.task);
             let stepped = self.task.step(&slice.view, slice.now, 1)?;
-            self.observe_allowance();
-            if let Some(input) = (before.iter().zip(queued(&self.task))).position(|(a, b)| *a > b) {
-                self.observe(Event::Took(self.task.id(), input, slice.now));
+            self.observe_times();
+            if let Some((input, record)) = self.task.take_taken() {
+                self.observe(Event::Took(self.task.id(), input, &record, slice.now));
             }
             if stepped == 0 {
                 return Ok(count);
@@ -365,10 +378,10 @@ impl Running {
         Ok(records_max)
     }
 
-    fn observe_allowance(&mut self) {
-        if self.observer.is_some() && self.allowance != *self.task.allowance() {
-            self.allowance.clone_from(self.task.allowance());
-            self.observe(Event::Allowed(self.task.id(), &self.allowance));
+    fn observe_times(&mut self) {
+        if self.times != self.task.times() {
+            self.times = self.task.times().to_vec();
+            self.observe(Event::Allowed(self.task.id(), &self.times));
         }
     }
 

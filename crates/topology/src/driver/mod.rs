@@ -1,6 +1,7 @@
 //! Runs a plan without a broker, for tests.
 
 mod order;
+mod time;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use crate::formats::windowed::Windowed;
 use crate::graph::plan::Plan;
 use crate::state::handles::{Store, WindowStore};
 use crate::state::{MemoryState, State, StateError, StoreId};
-use crate::task::commit::InputOffset;
-use crate::task::setup::Setup;
+use crate::task::entries::InputOffset;
+use crate::task::setup::{Setup, Time};
 use crate::task::topics::{FixedTopics, TopicFacts};
 use crate::task::work::Output;
 use crate::task::{LateRecord, Task, TaskId, TaskOptions};
@@ -37,6 +38,7 @@ pub struct TestDriver {
     options: TaskOptions,
     partitions: i32,
     now: TimestampMs,
+    time: Time,
     tasks: Vec<Task>,
     /// The stores of each partition.
     local: Vec<MemoryState>,
@@ -76,6 +78,7 @@ impl TestDriver {
             options,
             partitions,
             now: TimestampMs(0),
+            time: Time::Given,
             tasks: Vec::new(),
             local: Vec::new(),
             global: MemoryState::default(),
@@ -130,6 +133,7 @@ impl TestDriver {
         let partitioner = self.plan.graph().partitioner(&output.record.topic);
         let placed = output.place(partitioner, self.partitions);
         placed.map_err(|why| misuse(&output.record.topic, why))?;
+        self.pass_time_for(&output.record)?;
         self.append(output)?;
         self.run_ready()
     }
@@ -220,14 +224,6 @@ impl TestDriver {
         self.with_each_task(|task, state| task.punctuate(state, now))
     }
 
-    /// Advances the time of windows and joins without a record, as `close_when_idle` does.
-    ///
-    /// # Errors
-    /// A task has failed.
-    pub fn advance_time(&mut self, by: Duration) -> Result<(), TaskError> {
-        self.with_each_task(|task, state| task.advance_time(state, by))
-    }
-
     /// Writes the changelogs and the offsets, and deletes expired windows.
     ///
     /// # Errors
@@ -273,6 +269,10 @@ impl TestDriver {
     pub fn deploy(&mut self, plan: &Plan) -> Result<(), TaskError> {
         self.commit()?;
         self.counters();
+        let committed = Vec::from_iter(self.committed.values().cloned());
+        if let Some(why) = plan.renamed_store(&InputOffset::stores(&committed)) {
+            return Err(TaskError::Mismatch(why));
+        }
         self.plan = plan.clone();
         self.start()
     }
@@ -331,6 +331,7 @@ impl TestDriver {
         };
         let setup = Setup {
             topics: Some(Arc::new(topics)),
+            time: self.time,
             ..Setup::default()
         };
         (0..self.tasks.len())
@@ -344,31 +345,15 @@ impl TestDriver {
             .or_default();
         let in_turn = (log.records.len() % self.partitions as usize) as i32;
         let partition = output.partition(self.partitions).unwrap_or(in_turn);
-        let ProducerRecord {
-            topic,
-            timestamp,
-            key,
-            value,
-            headers,
-            ..
-        } = output.record;
         if !(0..self.partitions).contains(&partition) {
             return Err(misuse(
-                &topic,
+                &output.record.topic,
                 format_args!("the topic has no partition {partition}"),
             ));
         }
         let end = log.ends.entry(partition).or_default();
-        let record = ConsumerRecord {
-            at: TopicPartition { topic, partition },
-            offset: Offset(std::mem::replace(end, *end + 1)),
-            timestamp: timestamp.unwrap_or(self.now),
-            timestamp_type: TimestampType::CreateTime,
-            leader_epoch: LeaderEpoch(0),
-            key,
-            value,
-            headers,
-        };
+        let offset = Offset(std::mem::replace(end, *end + 1));
+        let record = consumed(output.record, partition, offset, self.now);
         log.records.push(record.clone());
         let mut globals = self
             .plan
@@ -457,6 +442,7 @@ impl TestDriver {
         let result = run(task, &state)?;
         while task.has_to_catch_up() {
             task.catch_up(&state)?;
+            task.step(&state, self.now, usize::MAX)?;
         }
         task.flush_caches(&state)?;
         self.late.extend(task.take_late());
@@ -480,6 +466,24 @@ impl TestDriver {
         };
         let from = std::mem::replace(&mut log.read, log.records.len());
         &log.records[from..]
+    }
+}
+
+fn consumed(
+    record: ProducerRecord,
+    partition: i32,
+    offset: Offset,
+    now: TimestampMs,
+) -> ConsumerRecord {
+    ConsumerRecord {
+        at: TopicPartition::new(record.topic, partition),
+        offset,
+        timestamp: record.timestamp.unwrap_or(now),
+        timestamp_type: TimestampType::CreateTime,
+        leader_epoch: LeaderEpoch(0),
+        key: record.key,
+        value: record.value,
+        headers: record.headers,
     }
 }
 

@@ -2,21 +2,29 @@
 //!
 //! The queue whose first record is the oldest goes first. Among equal timestamps, the order is that
 //! of a binary heap in an array, as in Java's `TopologyTestDriver`. So a test that is ported from
-//! Java keeps its expected results.
+//! Java keeps its expected results. Before them come the results of timers, in the order of their
+//! moments.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use client::{ConsumerRecord, TopicPartition};
+
+use crate::formats::moment::Moment;
 
 #[derive(Default)]
 pub(super) struct Pending {
     queues: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>>,
     /// The queues that have records, each with its first timestamp.
     heap: Vec<(i64, TopicPartition)>,
+    of_timers: BTreeMap<Moment, VecDeque<ConsumerRecord>>,
 }
 
 impl Pending {
     pub fn push(&mut self, record: ConsumerRecord) {
+        let (moment, _) = Moment::read(&record);
+        if moment != Moment::of_record(moment.time) {
+            return self.of_timers.entry(moment).or_default().push_back(record);
+        }
         let head = (record.timestamp.0, record.at.clone());
         let queue = self.queues.entry(record.at.clone()).or_default();
         queue.push_back(record);
@@ -26,6 +34,13 @@ impl Pending {
     }
 
     pub fn pop(&mut self) -> Option<ConsumerRecord> {
+        if let Some(mut first) = self.of_timers.first_entry() {
+            let record = first.get_mut().pop_front();
+            if first.get().is_empty() {
+                first.remove();
+            }
+            return record;
+        }
         let (_, at) = self.remove_first()?;
         let queue = self.queues.get_mut(&at)?;
         let record = queue.pop_front();

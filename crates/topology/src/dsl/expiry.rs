@@ -68,11 +68,7 @@ impl Expiry {
             time,
             oldest: place.add_oldest_slot(format!("{name}:oldest"), 0),
         };
-        place.on_advance(
-            expiry.clock,
-            move |cx, time| expiry.advance(cx, time),
-            |_| i64::MAX,
-        );
+        place.on_advance(expiry.clock, move |cx, time| expiry.advance(cx, time), None);
         place
             .graph
             .edit(|graph| graph.expiries[position].connected = Some(expiry));
@@ -81,13 +77,14 @@ impl Expiry {
 
     /// Follows the current record.
     pub fn observe(&self, cx: &mut Cx<'_>) -> Flow {
-        let allowed = cx.observe(self.clock);
+        let allowed = cx.observe(self.clock)?;
         self.advance(cx, allowed)
     }
 
-    /// The timestamp of the oldest entry that has not expired.
-    pub fn first_kept(&self, cx: &Cx<'_>) -> i64 {
-        (cx.slot(self.time) - self.ttl + 1).max(0)
+    /// The timestamp of the oldest entry that has not expired for the current record.
+    pub fn first_kept(&self, cx: &Cx<'_>, has_own_time: bool) -> i64 {
+        let own = if has_own_time { cx.timestamp() } else { -1 };
+        (cx.slot(self.time).max(own) - self.ttl + 1).max(0)
     }
 
     pub fn write(&self, cx: &mut Cx<'_>, key: Bytes, value: Option<Bytes>) -> Flow {
@@ -109,7 +106,7 @@ impl Expiry {
 
     fn advance(&self, cx: &mut Cx<'_>, time: i64) -> Flow {
         cx.raise_slot(self.time, time);
-        let (from, kept) = (cx.slot(self.oldest), self.first_kept(cx));
+        let (from, kept) = (cx.slot(self.oldest), self.first_kept(cx, false));
         if from >= kept {
             return Ok(());
         }

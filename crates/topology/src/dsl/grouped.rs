@@ -196,11 +196,23 @@ impl<K: Data, V: Data> Grouped<K, V> {
         fold: impl Fold<K, V, A>,
     ) -> Table<K, A> {
         let store = Store::new(name, self.keys.clone(), values);
-        let (table, writer) = Table::of_store(self.place.child(kind, Some(name)), store);
+        let (table, writer) = Table::of_store(self.aggregate_place(kind, name), store);
         self.port.attach(&table.place, move |cx, key, value| {
             writer.update(cx, key, |key, sum| Some(fold(key, value, sum)))
         });
         table
+    }
+}
+
+impl<K, V> Grouped<K, V> {
+    /// Only a count is known to be the same in any order.
+    pub(super) fn aggregate_place(&self, kind: &'static str, name: &str) -> Place {
+        let place = self.place.child(kind, Some(name));
+        if kind == "count" {
+            place
+        } else {
+            place.in_order()
+        }
     }
 }
 

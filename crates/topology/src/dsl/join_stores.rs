@@ -171,6 +171,33 @@ impl Stores {
             .expect("only an outer join keeps records without a partner")
     }
 
+    /// The shortest and the longest time after which a record without a partner is emitted.
+    pub fn waits(&self) -> Option<(i64, i64)> {
+        let waits = self.sides.iter().filter(|it| it.is_outer);
+        let waits = waits.map(|it| it.after + self.grace + 1);
+        waits.clone().min().zip(waits.max())
+    }
+
+    /// Whether the wait of the oldest record without a partner may be over.
+    pub fn has_closed(&self, cx: &Cx<'_>) -> bool {
+        (self.unmatched.as_ref().zip(self.waits())).is_some_and(|(it, (wait, _))| {
+            cx.slot(it.oldest).saturating_add(wait) <= cx.slot(self.time)
+        })
+    }
+
+    pub fn first_due(&self, cx: &Cx<'_>) -> Result<Option<i64>, Fault> {
+        let (it, mut first) = (self.unmatched(), None::<i64>);
+        let shortest = self.waits().map_or(0, |(it, _)| it);
+        let from = cx.slot(it.oldest).to_be_bytes();
+        cx.view().scan(it.store, &from, None, &mut |entry| {
+            let (time, is_left, _) = well_formed(unmatched::split_key(&entry.key))?;
+            let due = time.saturating_add(self.sides[usize::from(!is_left)].after + self.grace + 1);
+            let due = *first.insert(first.map_or(due, |it| it.min(due)));
+            Ok(time.saturating_add(shortest) < due)
+        })?;
+        Ok(first)
+    }
+
     /// `time`, or an earlier time if many records without a partner would close at once.
     pub fn pause_before(&self, cx: &Cx<'_>, time: i64) -> Result<i64, Fault> {
         let it = self.unmatched();
@@ -199,7 +226,9 @@ impl Stores {
     pub fn take_closed(&self, cx: &mut Cx<'_>) -> Result<Vec<Entry>, Fault> {
         let it = self.unmatched();
         let (mut oldest, mut watched) = (i64::MAX, i64::MAX);
-        let (mut closed, mut has_open) = (Vec::new(), [false; 2]);
+        // A side that is not outer has no entry to wait for. Java looks for one nevertheless.
+        let is_done = |it: &Side| !it.is_outer && !cx.work.has_javas_time();
+        let (mut closed, mut has_open) = (Vec::new(), self.sides.each_ref().map(is_done));
         let from = cx.slot(it.oldest);
         if from != i64::MAX {
             cx.view()

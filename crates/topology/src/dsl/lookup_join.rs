@@ -51,11 +51,12 @@ impl<K: Data, V: Data> Stream<K, V> {
     where
         K: OrNull<TK>,
     {
-        let stream = self.by_key_as_known(name, Some(table.keys.wire()));
+        let stream = self.beside(name, table);
         let place = stream
             .place
             .child("join", Some(name))
-            .looking_up(&table.place);
+            .looking_up(&table.place)
+            .in_order();
         let (node, get) = (place.node, table.get.clone());
         let joined = stream.then(place, move |cx, out, key: K, value| {
             let Some(key) = key.into_nullable() else {
@@ -118,12 +119,13 @@ impl<K: Data, V: Data> Stream<K, V> {
     where
         K: OrNull<TK>,
     {
-        let stream = self.by_key_as_known(name, Some(table.keys.wire()));
+        let stream = self.beside(name, table);
         stream.place.keep_null_keys();
         let place = stream
             .place
             .child("left_join", Some(name))
-            .looking_up(&table.place);
+            .looking_up(&table.place)
+            .in_order();
         let get = table.get.clone();
         stream.then_values(place, move |cx, out, key: K, value| {
             let row = key
@@ -243,6 +245,25 @@ impl<K: Data, V: Data> Stream<K, V> {
                 out.send(cx, own_key, value)
             },
         )
+    }
+
+    /// The stream in the partitions of a table.
+    ///
+    /// If its own records reach the table through a topic, it goes through one too. Otherwise its
+    /// task could not wait for those rows, because they come only after it has taken the records.
+    fn beside<TK: Data, T: Data>(&self, name: &str, table: &Table<TK, T>) -> Stream<K, V>
+    where
+        K: OrNull<TK>,
+    {
+        let mut stream = self.clone();
+        if self.values.is_some()
+            && !self.place.is_assumed
+            && self.place.graph.is(&table.place.graph)
+        {
+            let (own, other) = (self.place.node, table.place.node);
+            stream.place.is_rekeyed |= self.place.graph.edit(|it| it.returns_to(own, other));
+        }
+        stream.by_key_as_known(name, Some(table.keys.wire()))
     }
 
     fn with_global<TK, T>(&self, kind: &'static str, table: &GlobalTable<TK, T>) -> Place {

@@ -12,6 +12,7 @@ use super::stream::Stream;
 use crate::data::Data;
 use crate::error::{Fault, guarded};
 use crate::graph::Punctuator;
+use crate::graph::flow::Timing;
 use crate::graph::port::Port;
 use crate::state::StoreId;
 use crate::state::handles::{AnyStore, Store};
@@ -25,7 +26,7 @@ pub struct Context<'a, K, V> {
     cx: Cx<'a>,
     out: &'a Port<K, V>,
     stores: &'a [Connected],
-    is_punctuation: bool,
+    occasion: Occasion,
 }
 
 struct Connected {
@@ -35,10 +36,12 @@ struct Connected {
     expiry: Option<Expiry>,
 }
 
-impl Connected {
-    fn first_kept(&self, cx: &Cx<'_>) -> i64 {
-        self.expiry.map_or(i64::MIN, |it| it.first_kept(cx))
-    }
+/// What a [`Context`] is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Record,
+    StreamTime,
+    WallClock,
 }
 
 /// The results of a processor. It is a [`Stream`] whose keys count as changed.
@@ -48,7 +51,7 @@ pub struct Processed<K, V> {
     stores: Arc<[Connected]>,
 }
 
-/// When a punctuator runs. It runs once for intervals that pass together.
+/// When a punctuator runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Every {
     interval: Duration,
@@ -56,8 +59,8 @@ pub struct Every {
 }
 
 impl Every {
-    /// After the first record of a task, and whenever its largest timestamp reaches a multiple of
-    /// `interval`.
+    /// Before the first record of a task, and then at each multiple of `interval`, before the records
+    /// from that time on. After 10,000 intervals without a record, it pauses until the next one.
     #[must_use]
     pub fn stream_time(interval: Duration) -> Every {
         Every {
@@ -66,7 +69,7 @@ impl Every {
         }
     }
 
-    /// Every `interval` after the start of a task.
+    /// Every `interval` after the start of a task. It runs once for intervals that pass together.
     #[must_use]
     pub fn wall_clock(interval: Duration) -> Every {
         Every {
@@ -120,6 +123,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         };
         let place = input.place.child("process", Some(name)).rekeyed();
         place.graph.edit(|graph| {
+            graph.nodes[place.node].needs_order = stores.iter().any(|it| !it.is_global);
             graph.nodes[place.node]
                 .stores
                 .extend(stores.iter().map(|store| store.id))
@@ -132,7 +136,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         let connected = stores.clone();
         let stream = input.then(place, move |cx, out, key, value| {
             (connected.iter().flat_map(|it| &it.expiry)).try_for_each(|it| it.observe(cx))?;
-            Context::run(cx, out, &connected, false, |context| {
+            Context::run(cx, out, &connected, Occasion::Record, |context| {
                 process(context, key, value)
             })
         });
@@ -159,7 +163,7 @@ impl<K: Data, V: Data> Processed<K, V> {
     ///     .process("silent", &[], |_, _, _| Ok(()))
     ///     .punctuate(Every::stream_time(SECOND), |cx, time| cx.forward("tick".to_owned(), time.to_string()))
     ///     .to(text("out"));
-    /// assert_eq!(run(t, "a=1@0 a=1@999 a=1@1200"), "tick=0 tick=1200");
+    /// assert_eq!(run(t, "a=1@0 a=1@999 a=1@1200"), "tick=0 tick=1000");
     /// ```
     pub fn punctuate(
         self,
@@ -172,7 +176,12 @@ impl<K: Data, V: Data> Processed<K, V> {
             "the interval of a punctuator is shorter than a millisecond",
         );
         let (node, out, stores) = (place.node, self.stream.port.clone(), self.stores.clone());
+        let occasion = match every.is_stream_time {
+            true => Occasion::StreamTime,
+            false => Occasion::WallClock,
+        };
         place.graph.edit(|graph| {
+            graph.nodes[node].needs_order |= every.is_stream_time;
             let number = graph
                 .punctuators
                 .iter()
@@ -188,8 +197,11 @@ impl<K: Data, V: Data> Processed<K, V> {
                 node,
                 interval,
                 due,
+                timing: Timing::default(),
                 run: Box::new(move |cx, now| {
-                    Context::run(cx, &out, &stores, true, |context| punctuate(context, now))
+                    Context::run(cx, &out, &stores, occasion, |context| {
+                        punctuate(context, now)
+                    })
                 }),
             });
         });
@@ -203,7 +215,7 @@ impl<K: Data, V: Data> Context<'_, K, V> {
         cx: &mut Cx<'_>,
         out: &Port<K, V>,
         stores: &[Connected],
-        is_punctuation: bool,
+        occasion: Occasion,
         run: impl FnOnce(&mut Context<'_, K, V>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let headers = cx.work.headers.clone();
@@ -215,7 +227,7 @@ impl<K: Data, V: Data> Context<'_, K, V> {
                 },
                 out,
                 stores,
-                is_punctuation,
+                occasion,
             })
         });
         cx.work.headers = headers;
@@ -231,10 +243,10 @@ impl<K: Data, V: Data> Context<'_, K, V> {
     }
 
     fn send(&mut self, key: K, value: V, timestamp: i64) -> Result<(), Fault> {
-        let send = |cx: &mut Cx<'_>| self.out.send_at(cx, key, value, timestamp);
-        match self.is_punctuation {
-            true => self.cx.isolated_result(None, send),
-            false => send(&mut self.cx),
+        let send = |cx: &mut Cx<'_>| self.out.send_shifted(cx, key, value, timestamp);
+        match self.occasion {
+            Occasion::Record => send(&mut self.cx),
+            _ => self.cx.isolated_result(None, send),
         }
     }
 
@@ -300,7 +312,7 @@ impl<K: Data, V: Data> Context<'_, K, V> {
             .view()
             .get(connected.id, &store.keys.write(key)?, &store.values)?;
         Ok(found
-            .filter(|(_, time)| *time >= connected.first_kept(&self.cx))
+            .filter(|(_, time)| *time >= self.first_kept(connected))
             .map(|(value, _)| value))
     }
 
@@ -348,7 +360,7 @@ impl<K: Data, V: Data> Context<'_, K, V> {
             connected.id,
             store,
             &keys,
-            connected.first_kept(&self.cx),
+            self.first_kept(connected),
         )
     }
 
@@ -401,6 +413,11 @@ impl<K: Data, V: Data> Context<'_, K, V> {
             None => self.cx.put(id, key, value),
         }
         Ok(())
+    }
+
+    fn first_kept(&self, store: &Connected) -> i64 {
+        let has_own_time = self.occasion != Occasion::WallClock;
+        (store.expiry).map_or(i64::MIN, |it| it.first_kept(&self.cx, has_own_time))
     }
 
     fn connected(&self, store: &dyn AnyStore) -> Result<&Connected, Fault> {

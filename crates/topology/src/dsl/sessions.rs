@@ -19,6 +19,7 @@ use crate::data::{Data, Format};
 use crate::error::{Fault, Flow};
 use crate::formats::codec::{Codec, Origin};
 use crate::formats::windowed::{SessionWindowed, Windowed};
+use crate::graph::Keeper;
 use crate::state::buffer::well_formed;
 use crate::state::handles::Store;
 use crate::state::layout::{self, Layout};
@@ -180,7 +181,7 @@ impl<K: Data, V: Data> SessionGrouped<K, V> {
         merge: impl Fold<K, A, A>,
     ) -> WindowedTable<K, A> {
         let grouped = &self.grouped;
-        let place = grouped.place.child(kind, Some(name));
+        let place = grouped.aggregate_place(kind, name);
         let gap = millis(self.session.gap);
         place.require(gap > 0, "the gap is shorter than a millisecond");
         let retention = gap + millis(self.session.grace);
@@ -197,11 +198,20 @@ impl<K: Data, V: Data> SessionGrouped<K, V> {
             adder.add(cx, key, value, &add, &merge, &late)
         });
         let (clock, closed) = (operator.common.clock, operator.common.close_time);
-        place.on_advance(
-            clock,
-            move |cx, time| idler.advance(cx, time),
-            move |slots| slots[closed.0],
-        );
+        let (finder, due) = (operator.clone(), move |end: i64| {
+            end.saturating_add(retention)
+        });
+        let keeper = Keeper {
+            results: Vec::new(),
+            delay: retention + 1,
+            is_inclusive: true,
+            is_always_timer: false,
+            due_of: Box::new(due),
+            first_due: Box::new(move |cx| {
+                Ok(finder.common.first_end(cx, cx.slot(closed) + 1)?.map(due))
+            }),
+        };
+        place.on_advance(clock, move |cx, time| idler.advance(cx, time), Some(keeper));
         let keys = Codec::keys(SessionWindowed(grouped.keys.clone()));
         operator.common.table(
             place,
@@ -237,7 +247,7 @@ impl<K: Data, A: Data> Operator<K, A> {
         } = &self.common;
         let (time, bytes) = (cx.timestamp(), store.keys.write(&key)?);
         let (allowed, closed) = (
-            cx.observe(self.common.clock),
+            cx.observe(self.common.clock)?,
             cx.slot(self.common.close_time),
         );
         let touched = self.touched(cx, &bytes, closed)?;

@@ -20,6 +20,7 @@ use crate::data::Data;
 use crate::error::{Fault, Flow};
 use crate::formats::codec::{Codec, Origin};
 use crate::formats::windowed::{TimeWindowed, Windowed};
+use crate::graph::Keeper;
 use crate::graph::place::Place;
 use crate::state::buffer::well_formed;
 use crate::state::handles::Store;
@@ -54,8 +55,18 @@ pub(super) fn aggregate<K: Data, V: Data, A: Data>(
     grouped.port.attach(&place, move |cx, key, value| {
         adder.add(cx, &key, &value, &fold, &late)
     });
-    let first_open = move |slots: &[i64]| slots[closed.0].saturating_sub(size);
-    place.on_advance(clock, move |cx, time| idler.advance(cx, time), first_open);
+    let (finder, due) = (operator.clone(), move |end: i64| {
+        end.saturating_add(grace + 1)
+    });
+    let keeper = Keeper {
+        results: Vec::new(),
+        delay: size + grace + 1,
+        is_inclusive: false,
+        is_always_timer: false,
+        due_of: Box::new(due),
+        first_due: Box::new(move |cx| Ok(finder.common.first_end(cx, cx.slot(closed))?.map(due))),
+    };
+    place.on_advance(clock, move |cx, time| idler.advance(cx, time), Some(keeper));
     let keys = Codec::keys(TimeWindowed::new(grouped.keys.clone(), windows.size));
     (operator.common).table(
         place,
@@ -101,7 +112,7 @@ impl<K: Data, A: Data> Operator<K, A> {
                 "the timestamp {time} is too large for a sliding window"
             )));
         }
-        let allowed = cx.observe(self.common.clock);
+        let allowed = cx.observe(self.common.clock)?;
         let close_time = cx.slot(self.common.close_time).max(allowed - self.grace);
         if time.max(self.size) < close_time {
             late.report(cx, &bytes, value)?;

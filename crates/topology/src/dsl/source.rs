@@ -131,7 +131,6 @@ impl<K: Format, V: Format> Source<K, V> {
             }
             match X::from_nullable(value) {
                 Some(value) => out.send(cx, key, value),
-                None if cx.work.is_probing => Ok(()),
                 None => cx.skip(node, Dropped::NullValue),
             }
         });

@@ -272,7 +272,9 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// ```
     pub fn inspect(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<K, V> {
         self.then_same("inspect", move |cx, out, key, value| {
-            look(&key, &value);
+            if !cx.work.is_probing {
+                look(&key, &value);
+            }
             out.send(cx, key, value)
         })
     }
@@ -300,10 +302,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         let stream = self.then_values(place, move |cx, out, key, value| {
             let time = time(&key, &value);
             check_timestamp(time, cx.work.time_max)?;
-            if is_for_source.is_raised() && !cx.set_source_time(time) {
-                return Ok(());
+            if !is_for_source.is_raised() {
+                return out.send_shifted(cx, key, value, time);
             }
-            out.send_at(cx, key, value, time)
+            match cx.set_source_time(time) {
+                true => out.send_at(cx, key, value, time),
+                false => Ok(()),
+            }
         });
         Stream {
             values: self.values.clone(),
@@ -404,15 +409,8 @@ impl<K: Data, V: Data> Stream<K, V> {
                 });
                 resume
             });
-            let (timestamp, headers) = (cx.timestamp(), cx.work.headers.clone());
-            cx.work.calls.push((
-                queue,
-                Call {
-                    future,
-                    timestamp,
-                    headers,
-                },
-            ));
+            let cause = cx.work.cause();
+            cx.work.calls.push((queue, Call { future, cause }));
             Ok(())
         })
     }
@@ -458,7 +456,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// ```
     pub fn assume_partitioned(&self) -> Stream<K, V> {
         let mut stream = self.clone();
-        stream.place.is_rekeyed = false;
+        (stream.place.is_rekeyed, stream.place.is_assumed) = (false, true);
         stream
     }
 
@@ -507,7 +505,11 @@ impl<K: Data, V: Data> Stream<K, V> {
         let stream = self.by_key(name, store.keys.wire(), store.values.wire());
         Table::stored(
             &stream.port,
-            stream.place.child("table", Some(name)).copartitioned(),
+            stream
+                .place
+                .child("table", Some(name))
+                .copartitioned()
+                .in_order(),
             store,
         )
     }

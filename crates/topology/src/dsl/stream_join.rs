@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::join_stores::{Stores, Unmatched};
+use super::join_stores::Stores;
 use super::stream::Stream;
 use crate::counters::Dropped;
 use crate::data::{Data, Format, OrNull};
 use crate::error::Flow;
 use crate::formats::codec::{Codec, Origin};
 use crate::formats::unmatched;
+use crate::graph::Keeper;
 use crate::graph::port::Port;
 use crate::state::buffer::well_formed;
 use crate::task::work::Cx;
@@ -310,13 +311,17 @@ impl<K: Data, V: Data> Stream<K, V> {
             let bytes = on_right.right_values.write_nullable(value.as_ref())?;
             on_right.add(cx, RIGHT, key.into_nullable(), (None, value), bytes)
         });
-        if let Some(&Unmatched { oldest, .. }) = join.stores.unmatched.as_ref() {
-            let clock = join.stores.clock;
-            place.on_advance(
-                clock,
-                move |cx, time| join.advance(cx, time),
-                move |slots| slots[oldest.0],
-            );
+        if let Some((shortest, longest)) = join.stores.waits() {
+            let (clock, finder) = (join.stores.clock, join.clone());
+            let keeper = Keeper {
+                results: vec![place.node],
+                delay: longest,
+                is_inclusive: false,
+                is_always_timer: false,
+                due_of: Box::new(move |time| time.saturating_add(shortest)),
+                first_due: Box::new(move |cx| finder.stores.first_due(cx)),
+            };
+            place.on_advance(clock, move |cx, time| join.advance(cx, time), Some(keeper));
         }
         Stream {
             place,
@@ -354,8 +359,11 @@ impl<K: Data, L: Data, R: Data, O: Data + OrNull<K>, X: Data> Join<K, L, R, O, X
     ) -> Flow {
         let (stores, time) = (&self.stores, cx.timestamp());
         let this = &stores.sides[side];
-        let allowed = cx.observe(stores.clock);
+        let allowed = cx.observe(stores.clock)?;
         let stream_time = cx.raise_slot(stores.time, allowed);
+        if !cx.work.has_javas_time() && stores.has_closed(cx) {
+            self.emit_unmatched(cx)?;
+        }
         let Some(key) = key else {
             return match this.is_outer && value.is_some() {
                 true => self.emit(cx, None, &pair, time),
@@ -367,11 +375,17 @@ impl<K: Data, L: Data, R: Data, O: Data + OrNull<K>, X: Data> Join<K, L, R, O, X
             stores.keep(cx, side, &bytes, None);
             return cx.skip(stores.node, Dropped::NullValue);
         };
-        if time >= stream_time && stores.may_have_closed(cx, side) {
+        if cx.work.has_javas_time() && time >= stream_time && stores.may_have_closed(cx, side) {
             self.emit_unmatched(cx)?;
         }
         let partners = stores.partners(cx, side, &bytes)?;
-        let is_closed = time.saturating_add(this.after) < stream_time;
+        // Java does not wait for the partner of a record that has come within the grace.
+        let grace = if cx.work.has_javas_time() {
+            0
+        } else {
+            stores.grace
+        };
+        let is_closed = time.saturating_add(this.after + grace) < stream_time;
         if partners.is_empty() && this.is_outer {
             match is_closed {
                 true => self.emit(cx, Some(key.clone()), &pair, time)?,

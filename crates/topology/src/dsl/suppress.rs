@@ -20,7 +20,7 @@ use crate::error::{Fault, Flow};
 use crate::formats::codec::{Codec, Origin};
 use crate::formats::{concat, length, split_field, split_first_long};
 use crate::graph::port::Port;
-use crate::graph::{ClockId, SlotId};
+use crate::graph::{Cache, ClockId, Keeper, SlotId};
 use crate::state::StoreId;
 use crate::state::buffer::well_formed;
 use crate::state::layout::Layout;
@@ -47,11 +47,17 @@ impl<K: Data, V: Data> Table<K, V> {
     pub fn cached(&self) -> Table<K, V> {
         let place = self.place.child("cached", None);
         let cache = place.graph.edit(|graph| {
-            graph.caches.push(place.node);
+            graph.caches.push(Cache {
+                node: place.node,
+                passes_all: false,
+            });
             graph.caches.len() - 1
         });
         let keys = self.keys.clone();
         let port = self.port.then(&place, move |cx, out, key, mut update| {
+            if cx.work.plan.graph().caches[cache].passes_all && !cx.work.has_javas_time() {
+                return out.send(cx, key, update);
+            }
             let bytes = keys.write(&key)?;
             if let Some(first) = cx.cached::<CachedUpdate<K, V>>(cache, &bytes) {
                 update.old.clone_from(&first.update.old);
@@ -78,7 +84,7 @@ impl<K: Data, V: Data> Table<K, V> {
     /// ```
     #[must_use]
     pub fn suppress(&self, name: &str, limit: Duration) -> Table<K, V> {
-        let place = self.place.child("suppress", Some(name));
+        let place = self.place.child("suppress", Some(name)).in_order();
         let Some(values) = self.values.clone() else {
             place.require(false, "it does not know the format of the table's values. Call `materialize` after `map_values` or a join");
             return self.clone();
@@ -103,11 +109,16 @@ impl<K: Data, V: Data> Table<K, V> {
         let (adder, idler, port) = (operator.clone(), operator.clone(), operator.out.clone());
         self.port
             .attach(&place, move |cx, key, update| adder.add(cx, &key, &update));
-        place.on_advance(
-            clock,
-            move |cx, time| idler.advance(cx, time),
-            move |slots| slots[oldest.0],
-        );
+        let (finder, limit) = (operator.clone(), operator.limit);
+        let keeper = Keeper {
+            results: vec![place.node],
+            delay: limit + 1,
+            is_inclusive: true,
+            is_always_timer: true,
+            due_of: Box::new(move |time| time.saturating_add(limit)),
+            first_due: Box::new(move |cx| finder.first_due(cx)),
+        };
+        place.on_advance(clock, move |cx, time| idler.advance(cx, time), Some(keeper));
         let parent = self.get.clone();
         // A lookup sees what has been passed on.
         let get: Getter<K, V> =
@@ -170,7 +181,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
             }
         };
         cx.put(self.id, row_key(&key), Some(row.write()));
-        let allowed = cx.observe(self.clock);
+        let allowed = cx.observe(self.clock)?;
         self.emit_due(cx, allowed)
     }
 
@@ -204,6 +215,13 @@ impl<K: Data, V: Data> Suppression<K, V> {
             })?;
         }
         Ok(())
+    }
+
+    fn first_due(&self, cx: &Cx<'_>) -> Result<Option<i64>, Fault> {
+        let from = index_key(cx.slot(self.oldest), &[]);
+        let first = cx.view().first(self.id, &from, None, 1)?.pop();
+        let since = first.map(|it| well_formed(split_first_long(&it.key[1..]).map(|it| it.0)));
+        Ok(since.transpose()?.map(|it| it.saturating_add(self.limit)))
     }
 
     fn row(&self, cx: &Cx<'_>, key: &[u8]) -> Result<Option<(Row, i64)>, Fault> {

@@ -97,7 +97,11 @@ impl Topology {
         let (stream, keys, values) = topic.into().add_to::<Option<V::Item>>(&self.graph);
         Table::stored(
             &stream.port,
-            stream.place.child("table", Some(name)).copartitioned(),
+            stream
+                .place
+                .child("table", Some(name))
+                .copartitioned()
+                .in_order(),
             Store::new(name, keys, values),
         )
     }
@@ -254,6 +258,16 @@ impl Topology {
                 .or_default()
                 .extend(settings)
         });
+    }
+
+    /// Allows the application to go on without the state of a store. For a join of streams, `name`
+    /// is that of the join.
+    ///
+    /// Without it, an application stops if the store's changelog was deleted. It also stops if the
+    /// store is gone from the topology while another one is new, because that looks like a new name.
+    pub fn discard_store(&self, name: &str) {
+        self.graph
+            .edit(|graph| graph.discarded.push(name.to_owned()));
     }
 
     /// Checks the topology. Adding an operator to one of its streams afterwards panics.

@@ -83,7 +83,12 @@ impl<K: Data, A: Data> Windowing<K, A> {
             layout::sessions_ending(ends.start),
             layout::sessions_ending(ends.end),
         );
-        for indexed in cx.view().range(self.id, &from, Some(&to))? {
+        let mut ending = cx.view().range(self.id, &from, Some(&to))?;
+        if !cx.work.has_javas_time() {
+            let end = |it: &Entry| layout::split_session_index(&it.key).map(|it| it.end);
+            ending.sort_by_key(|it| (end(it), it.timestamp));
+        }
+        for indexed in ending {
             let window = well_formed(layout::split_session_index(&indexed.key))?;
             let key = layout::session(&window);
             let (value, timestamp) =
@@ -99,6 +104,14 @@ impl<K: Data, A: Data> Windowing<K, A> {
             self.emit_final(cx, &window, &entry, time(&window, &entry))?;
         }
         Ok(())
+    }
+
+    /// The first end of a session or a sliding window, from `end` on.
+    pub fn first_end(&self, cx: &Cx<'_>, end: i64) -> Result<Option<i64>, Fault> {
+        let [from, to] = [end, i64::MAX].map(layout::sessions_ending);
+        let first = cx.view().first(self.id, &from, Some(&to), 1)?.pop();
+        let end = |it: Entry| Ok(well_formed(layout::split_session_index(&it.key))?.end);
+        first.map(end).transpose()
     }
 
     /// For a store with an index by end: the end at which to pause, if many windows end in this range.
@@ -133,6 +146,7 @@ impl<K: Data, A: Data> Windowing<K, A> {
         WindowedTable {
             table,
             finals: self.finals.clone(),
+            clock: self.clock,
             store: WindowStore(self.store.clone()),
         }
     }

@@ -23,7 +23,8 @@ use crate::formats::codec::Codec;
 use crate::formats::split_first_long;
 use crate::formats::windowed::{TimeWindowed, Windowed};
 use crate::graph::port::Port;
-use crate::state::buffer::well_formed;
+use crate::graph::{ClockId, Keeper};
+use crate::state::buffer::{Entry, well_formed};
 use crate::state::handles::{Store, WindowStore};
 use crate::state::layout::{self, Layout};
 use crate::task::work::Cx;
@@ -157,6 +158,7 @@ pub struct WindowedTable<K, V> {
     pub(super) table: Table<Windowed<K>, V>,
     pub(super) finals: Port<Windowed<K>, V>,
     pub(super) store: WindowStore<K, V>,
+    pub(super) clock: ClockId,
 }
 
 impl<K, V> Deref for WindowedTable<K, V> {
@@ -183,6 +185,11 @@ impl<K: Data, V: Data> WindowedTable<K, V> {
     /// ```
     pub fn on_close(&self) -> Stream<Windowed<K>, V> {
         let place = self.table.place.child("on_close", None);
+        place.graph.edit(|graph| {
+            if let Some(keeper) = &mut graph.clocks[self.clock.index].keeper {
+                keeper.results.push(place.node);
+            }
+        });
         let port = self
             .finals
             .then(&place, |cx, out, key, value| out.send(cx, key, value));
@@ -303,7 +310,7 @@ impl<K: Data, V: Data> TimeGrouped<K, V> {
         fold: impl Fold<K, V, A>,
     ) -> WindowedTable<K, A> {
         let (windows, grouped) = (&self.windows, &self.grouped);
-        let place = grouped.place.child(kind, Some(name));
+        let place = grouped.aggregate_place(kind, name);
         let store = Store::new(name, grouped.keys.clone(), values);
         let Some(advance) = windows.advance.map(millis) else {
             return sliding::aggregate(place, grouped, windows, store, fold);
@@ -337,9 +344,20 @@ impl<K: Data, V: Data> TimeGrouped<K, V> {
         grouped.port.attach(&place, move |cx, key, value| {
             adder.add(cx, key, value, &fold, &late)
         });
-        let (clock, closed) = (operator.common.clock, operator.common.close_time);
-        let first_open = move |slots: &[i64]| slots[closed.0].saturating_sub(size);
-        place.on_advance(clock, move |cx, time| idler.advance(cx, time), first_open);
+        let (rounder, finder) = (operator.clone(), operator.clone());
+        let keeper = Keeper {
+            results: Vec::new(),
+            delay: size + grace,
+            is_inclusive: false,
+            is_always_timer: false,
+            due_of: Box::new(move |time| rounder.due(rounder.first_ending_after(time))),
+            first_due: Box::new(move |cx| finder.first_due(cx)),
+        };
+        place.on_advance(
+            operator.common.clock,
+            move |cx, time| idler.advance(cx, time),
+            Some(keeper),
+        );
         let keys = Codec::keys(TimeWindowed::new(grouped.keys.clone(), windows.size));
         operator.common.table(
             place,
@@ -367,7 +385,7 @@ impl<K: Data, A: Data> Operator<K, A> {
         late: &Late<V>,
     ) -> Flow {
         let (time, bytes) = (cx.timestamp(), self.common.store.keys.write(&key)?);
-        let allowed = cx.observe(self.common.clock);
+        let allowed = cx.observe(self.common.clock)?;
         let close_time = cx.slot(self.common.close_time).max(allowed - self.grace);
         let last = time - time % self.advance;
         let first = self.first_ending_after(time);
@@ -440,10 +458,13 @@ impl<K: Data, A: Data> Operator<K, A> {
         if mutant!("streams-window-closes-twice") {
             from = (from - self.advance).max(0);
         }
-        for entry in cx
+        let mut closing = cx
             .view()
-            .range(*id, &from.to_be_bytes(), Some(&to.to_be_bytes()))?
-        {
+            .range(*id, &from.to_be_bytes(), Some(&to.to_be_bytes()))?;
+        if !cx.work.has_javas_time() {
+            closing.sort_by_key(|it| (split_first_long(&it.key).map(|it| it.0), it.timestamp));
+        }
+        for entry in closing {
             let (start, key) = well_formed(split_first_long(&entry.key))?;
             let window = self.window(entry.key.slice_ref(key), start);
             self.common
@@ -475,6 +496,21 @@ impl<K: Data, A: Data> Operator<K, A> {
     fn first_ending_after(&self, time: i64) -> i64 {
         let latest = time.saturating_sub(self.size - self.advance).max(0);
         latest - latest % self.advance
+    }
+
+    /// The time at which the window with this start closes.
+    fn due(&self, start: i64) -> i64 {
+        start.saturating_add(self.size + self.grace)
+    }
+
+    fn first_due(&self, cx: &Cx<'_>) -> Result<Option<i64>, Fault> {
+        let from = self.first_ending_after(cx.slot(self.common.close_time));
+        let first = cx
+            .view()
+            .first(self.common.id, &from.to_be_bytes(), None, 1)?
+            .pop();
+        let due = |it: Entry| Ok(self.due(well_formed(split_first_long(&it.key))?.0));
+        first.map(due).transpose()
     }
 
     fn window<T>(&self, key: T, start: i64) -> Windowed<T> {

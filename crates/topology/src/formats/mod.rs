@@ -3,6 +3,7 @@
 pub(crate) mod changed;
 pub(crate) mod codec;
 pub(crate) mod metadata;
+pub(crate) mod moment;
 mod murmur3;
 pub(crate) mod numbers;
 pub(crate) mod subscription;

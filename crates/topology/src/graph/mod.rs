@@ -2,11 +2,13 @@
 //! subtopologies.
 
 pub(crate) mod flow;
+mod lineage;
 mod partitioning;
 mod picture;
 pub(crate) mod place;
 pub(crate) mod plan;
 pub(crate) mod port;
+pub(crate) mod promised;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -15,8 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::{ConsumerRecord, Str};
 
+use self::flow::Timing;
 use self::place::Demand;
-use crate::error::{BuildError, Flow};
+use crate::error::{BuildError, Fault, Flow};
 use crate::partitioner::Partitioner;
 use crate::state::StoreId;
 use crate::state::layout::Layout;
@@ -33,8 +36,13 @@ pub(crate) struct Graph {
     pub copartitions: Vec<Vec<NodeId>>,
     pub punctuators: Vec<Punctuator>,
     pub clocks: Vec<Clock>,
-    /// The operator of each cache. A task keeps the updates.
-    pub caches: Vec<NodeId>,
+    pub caches: Vec<Cache>,
+    /// The stores that may lose their state.
+    pub discarded: Vec<String>,
+    /// The nodes that depend on time or order, and all before them.
+    pub timed: BTreeSet<NodeId>,
+    /// See [`Plan::operator_without_order`](plan::Plan::operator_without_order).
+    pub without_order: Option<NodeId>,
     /// The topics whose keys are not partitioned as Java does it by default.
     pub partitioners: BTreeMap<String, Partitioner>,
     /// The numbers of partitions that the user has chosen, by the name of the repartition.
@@ -62,6 +70,10 @@ pub(crate) struct Node {
     pub stores: Vec<StoreId>,
     pub source: Option<(Topic, Reader)>,
     pub sink: Option<Topic>,
+    /// For a source, the sinks that write its topic.
+    pub writers: Vec<NodeId>,
+    /// Whether its final results depend on the order of its records.
+    pub needs_order: bool,
     /// How a source reads a topic of the user.
     pub reading: Option<Reading>,
     /// For an operator that can change timestamps. It is raised if the operator does so on behalf
@@ -102,7 +114,7 @@ pub(crate) struct Slot {
     pub fixed: Option<(StoreId, fn(i64) -> String)>,
     /// For a time: how far it is behind the largest timestamp in these stores.
     pub time: Option<(i64, Vec<StoreId>)>,
-    /// Whether it is the `seen` of a clock, which is committed only while it is ahead.
+    /// Whether it is the `seen` or the `shifted` of a clock. Those are committed only if they matter.
     pub is_optional: bool,
 }
 
@@ -116,14 +128,41 @@ pub(crate) struct Clock {
     pub lag: i64,
     /// The time that the operator would have if nothing held it back.
     pub seen: SlotId,
-    pub follows_idle: bool,
-    /// Whether its records can have other timestamps than the inputs of the task.
+    /// Is 1 once it has seen a timestamp that an operator has changed.
+    pub shifted: SlotId,
+    /// Whether its records can have other timestamps than the inputs of the application.
     pub is_retimed: bool,
+    pub follows_idle: bool,
+    pub timing: Timing,
+    /// Whether it follows its lanes also without a record.
+    pub is_timer: bool,
     /// Raises the time towards its argument, and emits what closes. It stops early, but after some
     /// progress, if more than [`CLOSED_MAX`] entries would close.
     pub advance: Timed,
-    /// Gives the smallest timestamp of the results that the operator has yet to emit, from the slots.
-    pub unsent: Box<dyn Fn(&[i64]) -> i64 + Send + Sync>,
+    pub keeper: Option<Keeper>,
+}
+
+/// How an operator keeps results back until its clock reaches their deadline.
+pub(crate) struct Keeper {
+    /// The nodes that pass those results on.
+    pub results: Vec<NodeId>,
+    /// The time of the lanes at which a result is emitted is at most this far after its timestamp.
+    pub delay: i64,
+    /// Whether a record can still change a result whose deadline is its timestamp.
+    pub is_inclusive: bool,
+    /// Whether it is a timer even if no later operator waits for its results.
+    pub is_always_timer: bool,
+    /// The first deadline that a record with this timestamp can add.
+    pub due_of: Box<dyn Fn(i64) -> i64 + Send + Sync>,
+    /// The first deadline in the stores.
+    pub first_due: Box<dyn Fn(&Cx<'_>) -> Result<Option<i64>, Fault> + Send + Sync>,
+}
+
+/// The operator of a cache. A task keeps the updates.
+pub(crate) struct Cache {
+    pub node: NodeId,
+    /// Whether a later operator depends on time or order, so that commits must not decide what it gets.
+    pub passes_all: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -139,6 +178,14 @@ impl Clock {
     pub fn time(&self, slots: &[i64]) -> i64 {
         slots[self.slot.0].saturating_add(self.lag).max(-1)
     }
+
+    /// How far the lanes must be past a deadline before no record can change its results.
+    pub fn margin(&self) -> i64 {
+        self.keeper
+            .as_ref()
+            .is_some_and(|it| it.is_inclusive)
+            .into()
+    }
 }
 
 pub(crate) struct Punctuator {
@@ -146,6 +193,7 @@ pub(crate) struct Punctuator {
     pub interval: i64,
     /// The stream time at which it runs next. `None` if it goes by the wall clock.
     pub due: Option<SlotId>,
+    pub timing: Timing,
     pub run: Timed,
 }
 
@@ -189,6 +237,8 @@ impl Graph {
             stores: Vec::new(),
             source: None,
             sink: None,
+            writers: Vec::new(),
+            needs_order: false,
             reading: None,
             retiming: None,
         });

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use client::{ConsumerRecord, Str};
 
-use super::{Clock, ClockId, Graph, NodeId, SlotId, Topic};
+use super::flow::Timing;
+use super::{Clock, ClockId, Graph, Keeper, NodeId, SlotId, Topic};
 use crate::error::Flow;
 use crate::state::StoreId;
 use crate::state::layout::Layout;
@@ -63,6 +64,8 @@ pub(crate) struct Place {
     pub sources: Vec<NodeId>,
     /// Whether a key can be in another partition than the one that it hashes to.
     pub is_rekeyed: bool,
+    /// Whether the user has ruled out a repartition for the current keys.
+    pub is_assumed: bool,
     /// These make the repartitions before this place keep records without a key.
     pub null_keys: Vec<Demand>,
 }
@@ -77,6 +80,7 @@ impl Place {
             name: name.into(),
             sources: vec![node],
             is_rekeyed: false,
+            is_assumed: false,
             null_keys: Vec::new(),
         }
     }
@@ -128,6 +132,12 @@ impl Place {
     pub fn copartitioned(self) -> Place {
         self.graph
             .edit(|graph| graph.copartitions.push(self.sources.clone()));
+        self
+    }
+
+    /// Declares that the final results of this node depend on the order of its records.
+    pub fn in_order(self) -> Place {
+        (self.graph).edit(|graph| graph.nodes[self.node].needs_order = true);
         self
     }
 
@@ -183,7 +193,9 @@ impl Place {
     /// only raises the slot.
     pub fn add_clock(&self, name: &str, slot: SlotId, lag: i64, stores: &[StoreId]) -> ClockId {
         let seen = self.add_slot(format!("{name}:seen"), -1);
+        let shifted = self.add_slot(format!("{name}:shifted"), 0);
         self.graph.edit(|graph| {
+            graph.slots[shifted.0].is_optional = true;
             graph.mark_time(slot, lag, stores);
             graph.mark_time(seen, 0, stores);
             graph.slots[seen.0].is_optional = true;
@@ -194,12 +206,15 @@ impl Place {
                 lag,
                 seen,
                 follows_idle: false,
+                shifted,
                 is_retimed: false,
+                timing: Timing::default(),
+                is_timer: false,
                 advance: Box::new(move |cx, time| {
                     cx.raise_slot(slot, time - lag);
                     Ok(())
                 }),
-                unsent: Box::new(|_| i64::MAX),
+                keeper: None,
             });
             let index = graph.clocks.len() - 1;
             ClockId { index, seen }
@@ -212,11 +227,11 @@ impl Place {
         &self,
         clock: ClockId,
         advance: impl Fn(&mut Cx<'_>, i64) -> Flow + Send + Sync + 'static,
-        unsent: impl Fn(&[i64]) -> i64 + Send + Sync + 'static,
+        keeper: Option<Keeper>,
     ) {
         self.graph.edit(|graph| {
             let clock = &mut graph.clocks[clock.index];
-            (clock.advance, clock.unsent) = (Box::new(advance), Box::new(unsent));
+            (clock.advance, clock.keeper) = (Box::new(advance), keeper);
             clock.follows_idle = true;
         });
     }
@@ -259,6 +274,7 @@ impl Place {
             topic
         });
         let mut source = Place::root(&self.graph, "source", suffix);
+        (self.graph).edit(|graph| graph.nodes[source.node].writers.push(self.node));
         source.null_keys.clone_from(&self.null_keys);
         (topic, source)
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::flow::{self, Feed};
+use super::flow::{self, Feed, Timeline};
 use super::{Graph, NodeId, SlotId, partitioning};
 use crate::dsl::{DAY, millis};
 use crate::error::BuildError;
@@ -12,6 +12,7 @@ use crate::formats::metadata;
 use crate::state::StoreId;
 use crate::state::layout::Layout;
 use crate::state::spec::StoreSpec;
+use crate::task::entries;
 
 /// A topology that is ready to run. Clones share it.
 #[derive(Clone)]
@@ -42,9 +43,7 @@ pub struct Subtopology {
     pub copartition_groups: Vec<CopartitionGroup>,
     /// The stores that it writes.
     pub stores: Vec<StoreId>,
-    /// The inputs whose records reach an operator with a time, here or behind a repartition.
-    #[doc(hidden)]
-    pub timed_inputs: Vec<usize>,
+    pub(crate) timeline: Timeline,
     pub(crate) clocks: Vec<usize>,
     pub(crate) nodes: Vec<NodeId>,
     /// The source nodes, in the order of [`Subtopology::inputs`].
@@ -89,7 +88,8 @@ impl Plan {
         check_topics(&mut graph);
         claim_stores(&mut graph);
         check_settings(&mut graph);
-        flow::promote_timestamps(&mut graph);
+        graph.connect_topics();
+        graph.promote_timestamps();
         let groups = connected(&graph);
         let mut subtopologies: Vec<_> = groups
             .into_iter()
@@ -99,10 +99,13 @@ impl Plan {
             for store in &subtopology.stores {
                 graph.stores[store.0].subtopology = Some(index);
             }
-            check_metadata(&mut graph, subtopology);
             partitioning::spread(&mut graph, subtopology);
         }
-        let feeds = flow::trace_time(&mut graph, &mut subtopologies);
+        let feeds = flow::trace(&mut graph, &mut subtopologies);
+        for (index, subtopology) in subtopologies.iter().enumerate() {
+            let feeds = feeds.iter().filter(|it| it.writer == index);
+            check_metadata(&mut graph, subtopology, feeds);
+        }
         if subtopologies.is_empty() {
             let application = graph.application.clone();
             graph.fail(
@@ -172,6 +175,33 @@ impl Plan {
             .source(topic)
             .and_then(|it| it.reading.as_ref());
         reading.is_some_and(|it| it.starts_at_end)
+    }
+
+    /// Whether [`Topology::discard_store`](crate::Topology::discard_store) names this store, or the
+    /// operator that it belongs to.
+    #[must_use]
+    pub fn discards(&self, store: &str) -> bool {
+        let mut rests =
+            (self.0.graph.discarded.iter()).filter_map(|it| store.strip_prefix(it.as_str()));
+        rests.any(|it| it.is_empty() || it.starts_with('-'))
+    }
+
+    /// Says what is wrong if one of the stores that the application had is gone while another one is
+    /// new.
+    #[must_use]
+    pub fn renamed_store(&self, known: &BTreeSet<String>) -> Option<String> {
+        let gone = known
+            .iter()
+            .find(|it| self.store(it).is_none() && !self.discards(it))?;
+        let new = &self.new_stores(known).next()?.name;
+        Some(format!(
+            "the store `{gone}` is gone and `{new}` is new, so `{new}` would start empty. If it is the same store, give it its old name. Otherwise call `discard_store(\"{gone}\")` on the topology"
+        ))
+    }
+
+    /// The stores with a changelog that are not among those that the application had.
+    pub fn new_stores(&self, known: &BTreeSet<String>) -> impl Iterator<Item = &StoreSpec> {
+        (self.stores().iter()).filter(|it| it.subtopology.is_some() && !known.contains(&it.name))
     }
 
     pub(crate) fn graph(&self) -> &Graph {
@@ -254,7 +284,7 @@ fn claim_stores(graph: &mut Graph) {
             Layout::Windows { size, .. } => size,
             Layout::Sliding { size, .. } => -4 - size,
         };
-        fix("shape", shape, |shape| match shape {
+        fix(entries::SHAPE, shape, |shape| match shape {
             -1 => "keys and values".to_owned(),
             -2 => "sessions".to_owned(),
             -3 => "a side of a join".to_owned(),
@@ -269,13 +299,22 @@ fn claim_stores(graph: &mut Graph) {
     }
 }
 
-fn check_metadata(graph: &mut Graph, subtopology: &Subtopology) {
+fn check_metadata<'a>(
+    graph: &mut Graph,
+    subtopology: &Subtopology,
+    feeds: impl Iterator<Item = &'a Feed>,
+) {
+    let own = entries::longest(feeds);
     let names = subtopology
         .slots
         .iter()
         .filter(|slot| !graph.slots[**slot].is_optional)
         .map(|slot| (graph.slots[*slot].name.as_str(), 0));
-    let size = metadata::write(0, &Vec::from_iter(names)).len();
+    let size = metadata::write(
+        0,
+        &Vec::from_iter(names.chain(own.iter().map(|it| (it.as_str(), 0)))),
+    )
+    .len();
     if size > metadata::BYTES_MAX {
         let operator = graph.nodes[subtopology.nodes[0]].name.clone();
         graph.fail(&operator, format_args!(

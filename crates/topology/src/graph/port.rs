@@ -82,6 +82,15 @@ impl<K: Data, V: Data> Port<K, V> {
         result
     }
 
+    /// As [`Port::send_at`], for a timestamp that the user has chosen.
+    pub fn send_shifted(&self, cx: &mut Cx<'_>, key: K, value: V, timestamp: i64) -> Flow {
+        let had_shift = cx.work.has_shift;
+        cx.work.has_shift |= timestamp != cx.timestamp();
+        let result = self.send_at(cx, key, value, timestamp);
+        cx.work.has_shift = had_shift;
+        result
+    }
+
     fn children(&self) -> &[Child<K, V>] {
         self.0.fixed.get_or_init(|| {
             std::mem::take(&mut *self.0.added.lock().unwrap_or_else(PoisonError::into_inner))

@@ -76,7 +76,7 @@ impl Task {
     pub fn flush_caches(&mut self, state: &dyn State) -> Result<(), TaskError> {
         // An update can only reach a later cache.
         for cache in 0..self.work.caches.len() {
-            let node = self.plan.graph().caches[cache];
+            let node = self.plan.graph().caches[cache].node;
             let entries = std::mem::take(&mut self.work.caches[cache].entries);
             let mut entries = Vec::from_iter(entries);
             entries.sort_unstable_by_key(|(_, it)| it.sequence);

@@ -5,13 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use client::{ConsumerRecord, Header};
+use client::ConsumerRecord;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 
 use super::Task;
 use super::failure::Subject;
-use super::work::Cx;
+use super::work::{Cause, Cx};
 use crate::error::{Flow, TaskError};
 use crate::state::State;
 
@@ -23,14 +23,12 @@ pub(crate) type Resume = Box<dyn Fn(&mut Cx<'_>) -> Flow + Send>;
 /// A call that has not started. It starts only if its record succeeds.
 pub(crate) struct Call {
     pub future: Boxed<Resume>,
-    pub timestamp: i64,
-    pub headers: Vec<Header>,
+    pub cause: Cause,
 }
 
 struct Finished {
     resume: Resume,
-    timestamp: i64,
-    headers: Vec<Header>,
+    cause: Cause,
     /// The input record, for a dead letter. A call from a punctuator has none.
     origin: Option<Arc<ConsumerRecord>>,
 }
@@ -118,27 +116,34 @@ impl Task {
         {
             has_progress = true;
             self.needs_commit = true;
-            self.work.timestamp = finished.timestamp;
-            self.work.headers.clone_from(&finished.headers);
-            self.work.origin = finished.origin.as_ref().and_then(|record| {
-                Some((
-                    self.partitions.iter().position(|at| *at == record.at)?,
-                    record.offset,
-                ))
-            });
-            match self.work.atomically(state, &finished.resume) {
-                Ok(_) => self.succeed(Subject::Result, || finished.origin),
-                Err(fault) => {
-                    self.fail(fault, Subject::Result, finished.origin.as_deref())?;
-                    self.calls.held = self.waiting.is_waiting().then_some(finished);
-                }
-            }
+            // The operators after the call see the time at which it was made.
+            let times = std::mem::replace(&mut self.work.times, finished.cause.times.clone());
+            let result = self.resume(state, finished);
+            self.work.times = times;
+            result?;
         }
         if has_progress {
             Poll::Ready(Ok(()))
         } else {
             Poll::Pending
         }
+    }
+
+    fn resume(&mut self, state: &dyn State, finished: Finished) -> Result<(), TaskError> {
+        self.catch_up_with_call(state)?;
+        if !self.waiting.is_waiting() {
+            self.work.return_to(&finished.cause);
+            self.work.origin = finished.origin.as_ref().and_then(|record| {
+                let input = self.partitions.iter().position(|at| *at == record.at)?;
+                Some((input, record.offset))
+            });
+            match self.work.atomically(state, &finished.resume) {
+                Ok(_) => self.succeed(Subject::Result, || finished.origin.clone()),
+                Err(fault) => self.fail(fault, Subject::Result, finished.origin.as_deref())?,
+            }
+        }
+        self.calls.held = self.waiting.is_waiting().then_some(finished);
+        Ok(())
     }
 
     /// Queues the calls that the operators have asked for.
@@ -153,23 +158,14 @@ impl Task {
             return;
         }
         let origin = origin();
-        for (
-            queue,
-            Call {
-                future,
-                timestamp,
-                headers,
-            },
-        ) in self.work.calls.drain(..)
-        {
+        for (queue, Call { future, cause }) in self.work.calls.drain(..) {
             let origin = origin.clone();
             self.calls.queues[queue]
                 .waiting
                 .push_back(Box::pin(async move {
                     Finished {
                         resume: future.await,
-                        timestamp,
-                        headers,
+                        cause,
                         origin,
                     }
                 }));

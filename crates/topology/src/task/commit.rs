@@ -3,69 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use client::{Offset, ProducerRecord, TimestampMs, TopicPartition};
+use client::{ProducerRecord, TimestampMs};
 use types::mutant;
 
 use super::Task;
+use super::entries::InputOffset;
 use crate::error::TaskError;
 use crate::formats::metadata;
 use crate::state::spec::{StoreSpec, stored};
 use crate::state::{Change, State, StoreId};
-
-/// The committed offset of an input.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InputOffset {
-    /// The partition.
-    pub at: TopicPartition,
-    /// The next offset to process.
-    pub offset: Offset,
-    /// The time of the partition, and the times of the operators.
-    pub metadata: String,
-}
-
-/// The name of the entry with the offset before which time holds no result back. It is left out if
-/// that is the committed offset.
-const SETTLED: &str = "settled";
-/// The name of the entry for [`InputOffset::first_size`].
-const FIRST_SIZE: &str = "first partitions";
-
-impl InputOffset {
-    /// All records before this offset have had their whole effect on time.
-    #[must_use]
-    pub fn settled(&self) -> Offset {
-        self.entry(SETTLED)
-            .map_or(self.offset, |it| self.offset.min(Offset(it)))
-    }
-
-    /// The task expects to write no older record to this repartition topic.
-    #[must_use]
-    pub fn time_of(&self, topic: &str) -> Option<TimestampMs> {
-        self.entry(&feed_entry(topic)).map(TimestampMs)
-    }
-
-    /// How many partitions the topic had when the application started at its end.
-    #[must_use]
-    pub fn first_size(&self) -> Option<i32> {
-        self.entry(FIRST_SIZE)?.try_into().ok()
-    }
-
-    /// Whether a stream application has written the metadata. Tools that set offsets clear it.
-    #[must_use]
-    pub fn has_times(&self) -> bool {
-        metadata::read(&self.metadata).is_some()
-    }
-
-    fn entry(&self, name: &str) -> Option<i64> {
-        let (_, entries) = metadata::read(&self.metadata)?;
-        entries
-            .into_iter()
-            .find_map(|(it, value)| (it == name).then_some(value))
-    }
-}
-
-fn feed_entry(topic: &str) -> String {
-    format!("{topic}:next")
-}
 
 /// All that belongs in one transaction with the outputs of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,6 +33,12 @@ impl Task {
     #[must_use]
     pub fn needs_commit(&self) -> bool {
         self.needs_commit
+    }
+
+    /// Whether records that the task has taken have yet to reach some operators.
+    #[must_use]
+    pub fn has_unfinished(&self) -> bool {
+        !self.calls.is_empty() || self.has_cached()
     }
 
     /// Empties the write buffer. The state must show the changes before the task goes on.
@@ -114,13 +66,9 @@ impl Task {
     }
 
     fn take_offsets(&mut self) -> Vec<InputOffset> {
-        self.note_last_sent();
-        let is_settled = !self.has_feeds() || !self.is_unsettled();
-        for input in &mut self.inputs {
-            input.committed = input.next_offset();
-            if is_settled {
-                input.settled = input.committed;
-            }
+        let nexts = Vec::from_iter(self.inputs.iter().map(|it| it.next_offset()));
+        for (input, next) in self.inputs.iter_mut().zip(&nexts) {
+            input.taken.0.retain(|(end, _)| Some(*end) > *next);
         }
         let (graph, values) = (self.plan.graph(), &self.work.slots);
         let entry = |slot: usize| (graph.slots[slot].name.as_str(), values[slot]);
@@ -128,50 +76,31 @@ impl Task {
             .slots
             .iter()
             .copied();
-        let needed: Vec<_> = slots
-            .filter(|it| !graph.slots[*it].is_optional)
-            .map(entry)
-            .collect();
-        let ahead = self
-            .clocks()
-            .filter(|(_, it)| values[it.seen.0] > it.time(values));
-        let ahead: Vec<_> = ahead.map(|(_, it)| entry(it.seen.0)).collect();
-        let feeds = self
-            .plan
-            .feeds()
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.writer == self.id.subtopology);
-        let feeds: Vec<_> = feeds
-            .map(|(index, it)| (feed_entry(&it.topic), self.time_of_feed(index, it)))
-            .collect();
-        let offset = |(at, input): (&TopicPartition, &super::Input)| {
-            let mut entries = needed.clone();
-            entries.extend((!is_settled).then(|| (SETTLED, input.settled.map_or(0, |it| it.0))));
-            entries.extend(input.first_size.map(|it| (FIRST_SIZE, it.into())));
-            entries.extend(&ahead);
-            entries.extend(
-                feeds
-                    .iter()
-                    .filter(|(_, it)| *it >= 0)
-                    .map(|(name, it)| (name.as_str(), *it)),
-            );
-            // `build` has only checked that the needed entries fit.
-            let counts = (needed.len()..=entries.len()).rev();
-            let mut texts = counts.map(|count| metadata::write(input.time, &entries[..count]));
+        let slots = Vec::from_iter(slots.filter(|it| !graph.slots[*it].is_optional).map(entry));
+        let shifted = self.clocks().map(|(_, it)| entry(it.shifted.0));
+        let ahead = (self.clocks()).filter(|(_, it)| values[it.seen.0] > it.time(values));
+        let logged = self.logged_entries();
+        let mut optional = Vec::from_iter(shifted.filter(|(_, it)| *it != 0));
+        optional.extend(ahead.map(|(_, it)| entry(it.seen.0)));
+        optional.extend(logged.iter().map(|it| (it.as_str(), 1)));
+        let offset = |(index, next): (usize, Option<_>)| {
+            let own = self.entries_of(index);
+            let mut entries = slots.clone();
+            entries.extend(own.iter().map(|(name, it)| (name.as_str(), *it)));
+            // `build` has only checked that the entries up to here fit.
+            let counts = (entries.len()..=entries.len() + optional.len()).rev();
+            entries.extend(&optional);
+            let mut texts =
+                counts.map(|count| metadata::write(self.inputs[index].time, &entries[..count]));
             Some(InputOffset {
-                at: at.clone(),
-                offset: input.committed?,
+                at: self.partitions[index].clone(),
+                offset: next?,
                 metadata: texts
                     .find(|it| it.len() <= metadata::BYTES_MAX)
                     .expect("the needed entries fit"),
             })
         };
-        self.partitions
-            .iter()
-            .zip(&self.inputs)
-            .filter_map(offset)
-            .collect()
+        nexts.into_iter().enumerate().filter_map(offset).collect()
     }
 
     fn take_writes(
@@ -207,6 +136,9 @@ impl Task {
                 *cursor = key.clone();
             }
         }
+        if !buffer.is_empty() && !self.logged.contains(&store) {
+            self.logged.push(store);
+        }
         let start = commit.changes.len();
         for (key, write) in buffer {
             let value = write
@@ -240,19 +172,16 @@ impl Task {
     }
 
     pub(super) fn resume_from(&mut self, committed: &[InputOffset]) -> Result<(), TaskError> {
-        let graph = self.plan.graph();
-        let slots = &self.plan.subtopologies()[self.id.subtopology].slots;
+        let plan = self.plan.clone();
+        let graph = plan.graph();
+        let slots = &plan.subtopologies()[self.id.subtopology].slots;
         let mut restored = BTreeSet::new();
         self.unknown_times.clone_from(slots);
         for offset in committed {
             let Some(input) = self.partitions.iter().position(|at| *at == offset.at) else {
                 continue;
             };
-            self.inputs[input].position = Some(offset.offset);
-            self.inputs[input].committed = Some(offset.offset);
-            self.inputs[input].settled = Some(offset.settled());
-            // Other tasks wait for this one until it commits that it is settled.
-            self.needs_commit |= offset.settled() < offset.offset;
+            self.inputs[input].set_position(offset.offset);
             let Some((time, entries)) = metadata::read(&offset.metadata) else {
                 continue;
             };
@@ -260,6 +189,7 @@ impl Task {
             if is_restored {
                 self.inputs[input].time = time;
             }
+            self.restore_entries(input, offset, is_restored);
             // Each commit writes the same entries for all inputs. But an input that an earlier
             // topology has left out for a while has old ones.
             for (name, value) in entries {
@@ -272,7 +202,7 @@ impl Task {
                 match slot.fixed {
                     Some((store, explain)) if value != slot.initial => {
                         return Err(TaskError::Mismatch(format!(
-                            "the store `{}` was written with {}, but this topology has {}. Rename the store, or reset the application",
+                            "the store `{}` was written with {}, but this topology has {}. Rename the store and call `discard_store` with its old name, or reset the application",
                             graph.stores[store.0].name,
                             explain(value),
                             explain(slot.initial)

@@ -7,16 +7,20 @@
 pub(crate) mod cache;
 pub(crate) mod calls;
 pub(crate) mod commit;
+pub(crate) mod entries;
 mod failure;
+pub(crate) mod input;
+mod keys;
 mod letters;
+mod order;
 pub(crate) mod setup;
+mod sorter;
 mod step;
-pub(crate) mod time;
+mod time;
 mod timers;
 pub(crate) mod topics;
 pub(crate) mod work;
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
@@ -24,15 +28,16 @@ use bytes::Bytes;
 use client::{ConsumerRecord, Offset, Str, TimestampMs, TopicPartition};
 
 use self::calls::Calls;
-use self::commit::InputOffset;
+use self::entries::InputOffset;
 use self::failure::Waiting;
-use self::setup::Refusal;
-use self::time::Hold;
+use self::input::Input;
+use self::setup::{Refusal, Time};
 use self::work::{Output, Work};
 use crate::counters::{Counters, Dropped};
 use crate::error::{Fault, TaskError};
-
+use crate::formats::moment::Moment;
 use crate::graph::plan::Plan;
+use crate::state::StoreId;
 
 /// Identifies a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,15 +79,25 @@ pub struct Task {
     clock_timers: Vec<(usize, i64)>,
     /// For each store, the key below which all expired entries are deleted.
     expiry_cursors: Vec<Bytes>,
-    hold: Hold,
-    /// For each feed of the plan, the timestamp of the task's last record there, or -1.
-    last_sent: Vec<i64>,
+    time: Time,
+    /// See [`Task::newest`].
+    newest: i64,
+    /// The time of the lanes at the last record.
+    active: i64,
+    /// Whether later tasks wait for its time, and whether timers follow its newest record.
+    has_feeds: bool,
+    is_followed: bool,
+    /// The limit for `future_max` that only operators with a time apply.
+    future_default: Option<Duration>,
+    /// The stores whose changelogs have records.
+    logged: Vec<StoreId>,
+    /// The last record, if an observer wants it.
+    taken: Option<ConsumerRecord>,
+    keeps_taken: bool,
     /// The slots that the committed offsets lacked, and those that were beyond `future_max`.
     unknown_times: Vec<usize>,
     wrong_times: Vec<usize>,
     refused: Vec<Refusal>,
-    /// For each input whose keys must be in the right partition, its number of partitions.
-    keyed_sizes: Vec<i32>,
     /// How far ahead of the clock its changelogs accept a timestamp.
     ahead_ms_max: i64,
     last_record: Option<(usize, Offset)>,
@@ -100,35 +115,6 @@ pub struct LateRecord {
     pub timestamp: TimestampMs,
     /// The input record that it stems from.
     pub origin: Option<(TopicPartition, Offset)>,
-}
-
-struct Input {
-    queue: VecDeque<ConsumerRecord>,
-    /// The offset after all that was pushed.
-    position: Option<Offset>,
-    has_lag: bool,
-    /// The largest timestamp that was processed, or -1.
-    time: i64,
-    /// The timestamp of the last record, or -1.
-    last_time: i64,
-    /// The time of the first record in the queue, once it is known to be valid.
-    head_time: Option<i64>,
-    /// The offset of the last commit, and the offset before which time holds no result back.
-    committed: Option<Offset>,
-    settled: Option<Offset>,
-    /// How many keys belong to another partition, and the offset of the last one.
-    misplaced: Option<(u64, Offset)>,
-    /// See [`InputOffset::first_size`].
-    first_size: Option<i32>,
-}
-
-impl Input {
-    fn next_offset(&self) -> Option<Offset> {
-        self.queue
-            .front()
-            .map(|record| record.offset)
-            .or(self.position)
-    }
 }
 
 impl Task {
@@ -153,25 +139,13 @@ impl Task {
             topic: topic.into(),
             partition: id.partition,
         };
-        let input = |_| Input {
-            queue: VecDeque::new(),
-            position: None,
-            has_lag: true,
-            time: -1,
-            last_time: -1,
-            head_time: None,
-            committed: None,
-            settled: None,
-            misplaced: None,
-            first_size: None,
-        };
         let graph = plan.graph();
         let mut task = Task {
             plan: plan.clone(),
             id,
             options: options.clone(),
             partitions: subtopology.inputs().map(at).collect(),
-            inputs: subtopology.inputs().map(input).collect(),
+            inputs: subtopology.inputs().map(|_| Input::new()).collect(),
             work: Work::new(
                 plan,
                 id.subtopology,
@@ -179,12 +153,18 @@ impl Task {
                 options.dead_letters.clone(),
                 now.0,
             ),
-            hold: Hold::default(),
-            last_sent: vec![-1; plan.feeds().len()],
+            time: Time::Java,
+            newest: -1,
+            active: -1,
+            has_feeds: false,
+            is_followed: false,
+            future_default: None,
+            logged: Vec::new(),
+            taken: None,
+            keeps_taken: false,
             unknown_times: Vec::new(),
             wrong_times: Vec::new(),
             refused: Vec::new(),
-            keyed_sizes: Vec::new(),
             ahead_ms_max: i64::MAX,
             last_record: None,
             calls: Calls::new(&graph.call_limits),
@@ -214,11 +194,32 @@ impl Task {
         &self.partitions
     }
 
+    /// The offset from which an input wants records, if it wants any. It is the end of the pushed
+    /// records, unless the input is sorted. A sorted input keeps about `bytes_max` in memory, and
+    /// another one wants no more above `records_max`.
+    pub fn seek(&mut self, input: usize, records_max: usize, bytes_max: usize) -> Option<Offset> {
+        self.inputs[input].seek(records_max, bytes_max)
+    }
+
     /// Queues the next record of an input.
     pub fn push(&mut self, input: usize, record: ConsumerRecord) {
-        let input = &mut self.inputs[input];
-        input.position = Some(Offset(record.offset.0 + 1));
-        input.queue.push_back(record);
+        if self.time == Time::Waiting {
+            let source = self.plan.subtopologies()[self.id.subtopology].sources[input];
+            let (source, time) = (
+                &self.plan.graph().nodes[source],
+                Moment::read(&record).0.time,
+            );
+            let has_own_time = source.reading.as_ref().is_some_and(|it| it.has_own_time);
+            let time = match source.writers.is_empty() {
+                true => (!has_own_time).then_some(record.timestamp.0),
+                false => Some(time),
+            };
+            if let Some(time) = time.filter(|it| *it <= self.work.trusted_max || self.sorts(input))
+            {
+                self.note_newest(input, time);
+            }
+        }
+        self.inputs[input].push(record);
     }
 
     /// Sets the position of the consumer after all pushed records, and whether the broker has more.
@@ -226,8 +227,7 @@ impl Task {
     /// The task waits for an input that has lag and no queued record. Each input starts with lag.
     pub fn set_position(&mut self, input: usize, position: Offset, has_lag: bool) {
         let input = &mut self.inputs[input];
-        self.needs_commit |= input.position.is_some_and(|known| known < position);
-        input.position = input.position.max(Some(position));
+        self.needs_commit |= input.set_position(position);
         input.has_lag = has_lag;
     }
 
@@ -263,28 +263,18 @@ impl Task {
     /// How many records of an input wait.
     #[must_use]
     pub fn queued(&self, input: usize) -> usize {
-        self.inputs[input].queue.len()
+        self.inputs[input].len()
     }
 
     /// Takes the records to send, in their order.
     pub fn outputs(&mut self) -> std::vec::Drain<'_, Output> {
-        self.note_last_sent();
         self.work.outputs.drain(..)
     }
 
-    fn note_last_sent(&mut self) {
-        for (feed, time) in self.plan.feeds().iter().zip(&mut self.last_sent) {
-            if feed.is_retimed
-                && feed.writer == self.id.subtopology
-                && let Some(last) = self
-                    .work
-                    .outputs
-                    .iter()
-                    .rfind(|it| it.record.topic == feed.topic)
-            {
-                *time = last.record.timestamp.map_or(-1, |it| it.0);
-            }
-        }
+    /// The last record that the task has processed since the last call, if [`Setup`](setup::Setup)
+    /// asks for it.
+    pub fn take_taken(&mut self) -> Option<(usize, ConsumerRecord)> {
+        Some((self.last_record?.0, self.taken.take()?))
     }
 
     /// The last late record since the last call.
@@ -295,19 +285,6 @@ impl Task {
             timestamp: TimestampMs(timestamp),
             origin: origin.map(|(input, offset)| (self.partitions[input].clone(), offset)),
         })
-    }
-
-    /// The inputs that have had keys of other partitions since the last call. Each has their count,
-    /// and the offset of the last one.
-    pub fn take_misplaced(&mut self) -> Vec<(TopicPartition, u64, Offset)> {
-        let inputs = self.partitions.iter().zip(&mut self.inputs);
-        let take = |(at, input): (&TopicPartition, &mut Input)| {
-            input
-                .misplaced
-                .take()
-                .map(|(count, offset)| (at.clone(), count, offset))
-        };
-        inputs.filter_map(take).collect()
     }
 
     /// The memory of the writes since the last commit.

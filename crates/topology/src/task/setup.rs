@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::{Offset, Str, TimestampMs, TopicPartition};
 
 use super::Task;
 use super::topics::Topics;
 use crate::error::{Fault, TaskError};
+use crate::formats::moment::Moment;
+use crate::graph::flow::Timer;
 use crate::state::buffer::View;
 use crate::state::{State, StoreId};
 
@@ -18,18 +21,34 @@ use crate::state::{State, StoreId};
 pub struct Setup {
     /// The sizes and limits of topics.
     pub topics: Option<Arc<dyn Topics>>,
-    /// The inputs for which time waits. See [`Task::bound`] and [`Task::release`].
-    pub held_inputs: Vec<usize>,
-    /// Those of them whose next record is a bound.
-    pub ordered_inputs: Vec<usize>,
+    /// What time follows.
+    pub time: Time,
+    /// Without `future_max`, an operator with a time refuses a record that is further ahead of the clock.
+    pub future_default: Option<Duration>,
+    /// Whether the task keeps its last record for [`Task::take_taken`].
+    pub keeps_taken: bool,
+    /// The stores whose changelogs have records.
+    pub logged: Vec<StoreId>,
     /// The records whose results a broker has refused.
     pub refused: Vec<Refusal>,
     /// Whether a fetch that fails stalls the task, instead of ending it. See [`Task::stall`].
     pub retries_fetches: bool,
     /// Whether a time that the offsets lack starts again, instead of following from the stores.
     pub restarts_times: bool,
-    /// What the task commits as [`InputOffset::first_size`](super::commit::InputOffset::first_size), by topic.
+    /// What the task commits as [`InputOffset::first_size`](super::entries::InputOffset::first_size), by topic.
     pub first_sizes: BTreeMap<Str, i32>,
+}
+
+/// What the time of a task follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Time {
+    /// Each operator follows the largest timestamp that it has seen.
+    #[default]
+    Java,
+    /// Time and records wait for each [`Promise`](super::input::Promise).
+    Waiting,
+    /// The records come in their order, and [`Task::allow`] gives the time.
+    Given,
 }
 
 /// An input record that is bad, because a broker has refused a transaction with only its results.
@@ -61,18 +80,10 @@ impl Task {
             input.first_size = setup.first_sizes.get(&at.topic).copied();
         }
         self.waiting.retries = setup.retries_fetches;
-        self.hold_time(&setup.held_inputs, &setup.ordered_inputs);
+        (self.keeps_taken, self.future_default) = (setup.keeps_taken, setup.future_default);
+        self.logged.clone_from(&setup.logged);
+        self.set_up_placements();
         let plan = self.plan.clone();
-        for &source in &plan.subtopologies()[self.id.subtopology].sources {
-            let node = &plan.graph().nodes[source];
-            let is_keyed = node.reading.as_ref().is_some_and(|it| it.is_keyed);
-            let facts = node
-                .source
-                .as_ref()
-                .and_then(|(topic, _)| self.work.facts(&topic.name));
-            self.keyed_sizes
-                .push(facts.filter(|_| is_keyed).map_or(1, |it| it.partitions));
-        }
         let stores = plan.subtopologies()[self.id.subtopology].stores.iter();
         let changelogs = stores.filter_map(|it| self.work.facts(&plan.stores()[it.0].topic));
         self.ahead_ms_max = changelogs
@@ -84,11 +95,51 @@ impl Task {
         for index in slots {
             let slot = &plan.graph().slots[index];
             if let Some((lag, stores)) = slot.time.as_ref().filter(|_| !slot.is_optional)
-                && let Some(time) = self.newest(state, stores).map_err(Fault::into_error)?
+                && let Some(time) = self
+                    .newest_stored(state, stores)
+                    .map_err(Fault::into_error)?
             {
                 self.work.slots[index] = time - lag;
             }
         }
+        self.time = setup.time;
+        self.set_now(TimestampMs(self.work.now));
+        match self.time {
+            Time::Java => Ok(()),
+            _ => self.set_up_lanes(state),
+        }
+    }
+
+    fn set_up_lanes(&mut self, state: &dyn State) -> Result<(), TaskError> {
+        let plan = self.plan.clone();
+        let timeline = &plan.subtopologies()[self.id.subtopology].timeline;
+        for lane in &timeline.lanes {
+            let times = lane.inputs.iter().map(|it| self.inputs[*it].bound);
+            self.work.times.push(times.max().unwrap_or(-1));
+            for &index in lane.inputs.iter().filter(|_| self.time == Time::Waiting) {
+                let input = &mut self.inputs[index];
+                if input.next_offset().is_none() {
+                    // The topic lacks this partition.
+                    input.bound = i64::MAX;
+                } else if lane.is_strict && timeline.is_fed[index] {
+                    input.start_sorting();
+                }
+            }
+        }
+        let feeds = plan.feeds().iter().enumerate();
+        for (index, feed) in feeds.filter(|(_, it)| it.writer == self.id.subtopology) {
+            self.has_feeds = true;
+            (self.work.sorted_feeds).extend(feed.is_sorted.then_some((index, Moment::FIRST)));
+        }
+        let mut related = timeline.related.iter().map(|it| &plan.subtopologies()[*it]);
+        self.is_followed = related.any(|it| !it.timeline.timers.is_empty());
+        for timer in &timeline.timers {
+            if let Timer::Clock(index) = timer {
+                self.look_up_due(state, *index)?;
+            }
+        }
+        // Offsets that a tool or Java has written do not tell other tasks what is due here.
+        self.needs_commit |= self.has_feeds && self.next_due().is_some();
         Ok(())
     }
 
@@ -122,11 +173,18 @@ impl Task {
         for input in self.inputs.iter_mut().filter(|it| it.time > time_max) {
             (input.time, self.needs_commit) = (-1, true);
         }
+        let bounds = self.inputs.iter_mut().map(|it| &mut it.bound);
+        for time in bounds
+            .chain([&mut self.newest, &mut self.active])
+            .filter(|it| **it > time_max)
+        {
+            (*time, self.needs_commit) = (-1, true);
+        }
         self.needs_commit |= self.had_wrong_time();
     }
 
     /// The largest timestamp in these stores that is not beyond `future_max`.
-    fn newest(&self, state: &dyn State, stores: &[StoreId]) -> Result<Option<i64>, Fault> {
+    fn newest_stored(&self, state: &dyn State, stores: &[StoreId]) -> Result<Option<i64>, Fault> {
         let (view, mut newest) = (
             View {
                 state,

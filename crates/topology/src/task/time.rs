@@ -1,186 +1,105 @@
-//! Holds the time of operators back while older records can still be on their way.
+//! The time of a task, and the operators that follow it without a record.
 //!
-//! Each input has a *bound*: the runtime expects no older record there. A clock follows its records
-//! up to the smallest bound. An operator behind `with_timestamp` or a processor has other timestamps
-//! than the inputs, so only a [`Mark`] lets its clock go on.
+//! The clock of an operator is the largest timestamp that it has seen, but it stays behind the time
+//! of its lanes by as long as the operators before it can keep a result back. A *timer* goes further:
+//! it follows the lanes alone, and acts exactly when it is due. So the moment of its results does not
+//! depend on which other keys are in the task.
 
 use std::time::Duration;
 
-use client::{Offset, TimestampMs};
+use client::TimestampMs;
 
 use super::Task;
+use super::input::Promise;
+use super::setup::Time;
+use super::work::{Cx, Work};
 use crate::dsl::millis;
-use crate::error::TaskError;
-use crate::graph::Clock;
-use crate::graph::flow::Feed;
+use crate::error::{Fault, TaskError};
+use crate::graph::flow::{Timeline, Timer, Timing};
+use crate::graph::{Clock, ClockId};
 use crate::state::State;
 
-/// How far the time of a task may go. The numbers only rise.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Allowance {
-    /// For each input.
-    bounds: Vec<i64>,
-    /// For each clock of the plan.
-    clocks: Vec<i64>,
-}
-
-/// What a task had seen at some moment. See [`Task::release`].
-#[derive(Clone, Debug)]
-pub struct Mark {
-    time: i64,
-    clocks: Vec<i64>,
-    offsets: Vec<Option<Offset>>,
-}
-
-impl Mark {
-    /// The largest timestamp of the inputs that are held, or -1.
-    #[must_use]
-    pub fn time(&self) -> TimestampMs {
-        TimestampMs(self.time)
-    }
-}
-
-#[derive(Default)]
-pub(super) struct Hold {
-    /// The inputs that have a bound. It is empty if the task is not held.
-    inputs: Vec<usize>,
-    /// The inputs that are in order, so that their next record is a bound.
-    ordered: Vec<usize>,
-    allowance: Allowance,
-    /// The smallest bound.
-    limit: i64,
-}
-
 impl Task {
-    pub(super) fn hold_time(&mut self, inputs: &[usize], ordered: &[usize]) {
-        if inputs.is_empty() {
-            return;
-        }
-        let bound = |input| {
-            if inputs.contains(&input) {
-                -1
-            } else {
-                i64::MAX
-            }
-        };
-        let clocks = vec![-1; self.plan.graph().clocks.len()];
-        self.work.limits.clone_from(&clocks);
-        self.hold = Hold {
-            inputs: inputs.to_vec(),
-            ordered: ordered.to_vec(),
-            allowance: Allowance {
-                bounds: (0..self.inputs.len()).map(bound).collect(),
-                clocks,
-            },
-            limit: -1,
-        };
+    /// Tells the task what can still come on an input. See [`Promise`].
+    pub fn promise(&mut self, input: usize, promise: Promise) {
+        self.inputs[input].promise(promise);
     }
 
-    pub(super) fn is_held(&self) -> bool {
-        !self.hold.inputs.is_empty()
+    /// The inputs whose lanes need promises.
+    pub fn held_inputs(&self) -> impl Iterator<Item = usize> {
+        let lanes = self.timeline().lanes.iter();
+        let lanes = lanes.filter(|it| self.time == Time::Waiting && !it.is_simple);
+        let inputs = lanes.flat_map(|it| it.inputs.iter().copied());
+        inputs.filter(|it| self.inputs[*it].bound < i64::MAX)
     }
 
-    /// Whether the task has seen a later time than it may go to.
+    /// Whether the records of an input wait in the order of their moments.
     #[must_use]
-    pub fn is_held_back(&self) -> bool {
-        let is_ahead = |(index, clock): (usize, &Clock)| {
-            self.work.slots[clock.seen.0]
-                > self.work.limits[index].max(clock.time(&self.work.slots))
+    pub fn sorts(&self, input: usize) -> bool {
+        self.inputs[input].is_sorted
+    }
+
+    /// The latest time of the records that the task has got, or -1.
+    #[must_use]
+    pub fn newest(&self) -> TimestampMs {
+        TimestampMs(self.newest)
+    }
+
+    /// The smallest time of the lanes that need promises.
+    #[must_use]
+    pub fn held_time(&self) -> Option<TimestampMs> {
+        let lanes = self
+            .held_inputs()
+            .filter_map(|it| self.timeline().lane_of[it]);
+        lanes.map(|it| TimestampMs(self.work.times[it])).min()
+    }
+
+    /// Whether a later time would give results, even without another record.
+    #[must_use]
+    pub fn wants_time(&self) -> bool {
+        let is_behind = |(index, clock): (usize, &Clock)| {
+            !self.work.is_shifted(clock) && self.work.slots[clock.seen.0] > self.work.reach(index)
         };
-        self.is_held() && (self.held_time() > self.hold.limit || self.clocks().any(is_ahead))
+        self.held_time().is_some() && (self.next_due().is_some() || self.clocks().any(is_behind))
     }
 
-    /// Whether records that the task has taken have yet to reach some operators. Time must not rise
-    /// meanwhile.
+    /// The time of each lane.
     #[must_use]
-    pub fn has_unfinished(&self) -> bool {
-        !self.calls.is_empty() || self.has_cached()
+    pub fn times(&self) -> &[i64] {
+        &self.work.times
     }
 
-    /// Notes what the task has seen.
-    #[must_use]
-    pub fn mark(&self) -> Mark {
-        let clocks = self.plan.graph().clocks.iter();
-        Mark {
-            time: self.held_time(),
-            clocks: clocks.map(|it| self.work.slots[it.seen.0]).collect(),
-            offsets: self.inputs.iter().map(|it| it.committed).collect(),
+    /// Raises the time of each lane, for [`Time::Given`].
+    pub fn allow(&mut self, times: impl IntoIterator<Item = i64>) {
+        for (lane, time) in (0..self.work.times.len()).zip(times) {
+            self.raise_time(lane, time);
         }
     }
 
-    /// Lets time go to all that the task had seen at `mark`. Call it when the task has processed
-    /// the results of all input that the application had then.
-    pub fn release(&mut self, mark: &Mark) {
-        for (input, offset) in self.inputs.iter_mut().zip(&mark.offsets) {
-            input.settled = input.settled.max(*offset);
-        }
-        self.needs_commit |= self.has_feeds();
-        self.allow(&Allowance {
-            bounds: vec![mark.time; self.inputs.len()],
-            clocks: mark.clocks.clone(),
-        });
-    }
-
-    /// Declares that an input will have no record before `time`.
-    pub fn bound(&mut self, input: usize, time: TimestampMs) {
-        // A record at `time` can still come, and extend a session that this time would close.
-        let time = time.0.saturating_sub(1);
-        if let Some(bound) = self
-            .hold
-            .allowance
-            .bounds
-            .get_mut(input)
-            .filter(|it| **it < time)
-        {
-            *bound = time;
-            self.needs_commit |= self.has_feeds();
-            self.update_limits();
+    pub(super) fn raise_time(&mut self, lane: usize, time: i64) {
+        if time > self.work.times[lane] {
+            self.work.times[lane] = time;
+            self.needs_commit |= self.has_feeds;
         }
     }
 
-    /// How far time may go.
-    #[must_use]
-    pub fn allowance(&self) -> &Allowance {
-        &self.hold.allowance
-    }
-
-    /// Lets time go at least as far as `other` does.
-    pub fn allow(&mut self, other: &Allowance) {
-        let Allowance { bounds, clocks } = &mut self.hold.allowance;
-        let pairs =
-            (bounds.iter_mut().zip(&other.bounds)).chain(clocks.iter_mut().zip(&other.clocks));
-        pairs.for_each(|(own, other)| *own = (*own).max(*other));
-        self.update_limits();
-    }
-
-    /// Raises the bounds of the ordered inputs to their next records.
-    pub(super) fn follow_heads(&mut self) {
-        if self.hold.ordered.is_empty() || self.has_unfinished() {
-            return;
-        }
-        for &input in &self.hold.ordered {
-            let bound = &mut self.hold.allowance.bounds[input];
-            *bound = (*bound).max(self.inputs[input].head_time.unwrap_or(-1));
-        }
-        self.update_limits();
-    }
-
-    fn update_limits(&mut self) {
-        let Allowance { bounds, clocks } = &self.hold.allowance;
-        let Some(&limit) = bounds.iter().min() else {
-            return;
-        };
-        self.hold.limit = limit;
-        for (index, clock) in self.plan.graph().clocks.iter().enumerate() {
-            self.work.limits[index] = clocks[index].max(if clock.is_retimed { -1 } else { limit });
+    pub(super) fn note_newest(&mut self, input: usize, time: i64) {
+        if time > self.newest && self.timeline().lane_of[input].is_some() {
+            self.newest = time;
+            // The timers before this task may have to follow it before it can take the record.
+            self.needs_commit |= self.is_followed;
         }
     }
 
-    /// Whether time may go further than the operators have followed it. The task takes no record
+    /// Whether time has gone further than the operators have followed it. The task takes no record
     /// until [`Task::catch_up`] has ended that.
     #[must_use]
     pub fn has_to_catch_up(&self) -> bool {
-        !self.waiting.is_waiting() && (self.lagging_clock().is_some() || self.is_stream_timer_due())
+        let has_work = match self.time {
+            Time::Java => self.is_stream_timer_due(),
+            _ => self.due_timer(|it| self.may_act(it)).is_some(),
+        };
+        !self.waiting.is_waiting() && (has_work || self.lagging_clock().is_some())
     }
 
     /// Advances one operator by a limited amount of work, and emits what closes.
@@ -189,15 +108,29 @@ impl Task {
     /// An operator has failed.
     pub fn catch_up(&mut self, state: &dyn State) -> Result<(), TaskError> {
         let plan = self.plan.clone();
+        if let Some((due, timer)) = self.due_timer(|it| self.may_act(it)) {
+            return self.fire(state, timer, due);
+        }
         let Some((index, to)) = self.lagging_clock() else {
-            return self.punctuate_by_stream_time(&plan, state);
+            return self.punctuate_as_in_java(&plan, state);
         };
-        let (clock, time) = (
-            &plan.graph().clocks[index],
-            self.stream_time().map_or(0, |it| it.0),
-        );
-        self.run_timer(state, clock.node, time, |cx| (clock.advance)(cx, to))
-            .map(drop)
+        let clock = &plan.graph().clocks[index];
+        let time = self.stream_time().map_or(0, |it| it.0);
+        let advance = |cx: &mut Cx<'_>| {
+            cx.work.has_shift = cx.work.is_shifted(clock);
+            (clock.advance)(cx, to)
+        };
+        self.run_timer(state, clock.node, time, advance).map(drop)
+    }
+
+    /// Runs the timers behind a call that are due before its result.
+    pub(super) fn catch_up_with_call(&mut self, state: &dyn State) -> Result<(), TaskError> {
+        while !self.waiting.is_waiting()
+            && let Some((due, timer)) = self.due_timer(|it| it.is_behind_call)
+        {
+            self.fire(state, timer, due)?;
+        }
+        Ok(())
     }
 
     /// Advances the time of each window and join that has seen a record, and emits what closes.
@@ -206,7 +139,15 @@ impl Task {
     /// An operator has failed.
     pub fn advance_time(&mut self, state: &dyn State, by: Duration) -> Result<(), TaskError> {
         let plan = self.plan.clone();
-        for &index in &plan.subtopologies()[self.id.subtopology].clocks {
+        let own = &plan.subtopologies()[self.id.subtopology];
+        if self.newest >= 0 && self.time != Time::Java {
+            (self.newest, self.needs_commit) = (self.newest.saturating_add(millis(by)), true);
+            for (lane, _) in (own.timeline.lanes.iter().enumerate()).filter(|(_, it)| it.is_simple)
+            {
+                self.raise_time(lane, self.newest);
+            }
+        }
+        for &index in &own.clocks {
             let (clock, slots) = (&plan.graph().clocks[index], &mut self.work.slots);
             let time = clock.time(slots).max(slots[clock.seen.0]);
             if clock.follows_idle && time >= 0 {
@@ -221,12 +162,84 @@ impl Task {
         Ok(())
     }
 
-    /// The first clock that can advance, and how far.
+    /// The time of the lanes at which the next timer is due.
+    #[must_use]
+    pub fn next_due(&self) -> Option<TimestampMs> {
+        self.first_due(&self.timeline().timers).map(TimestampMs)
+    }
+
+    pub(super) fn first_due(&self, timers: &[Timer]) -> Option<i64> {
+        timers.iter().filter_map(|it| self.due(*it)).min()
+    }
+
+    fn due(&self, timer: Timer) -> Option<i64> {
+        let graph = self.plan.graph();
+        let due = match timer {
+            _ if self.time == Time::Java => return None,
+            Timer::Punctuator(index) => self.next_tick(index)?,
+            Timer::Clock(index) if self.work.is_shifted(&graph.clocks[index]) => return None,
+            Timer::Clock(index) => {
+                self.work.dues[index].saturating_add(graph.clocks[index].margin())
+            }
+        };
+        Some(due.saturating_add(graph.timing_of(timer).lag)).filter(|it| *it < i64::MAX)
+    }
+
+    fn due_timer(&self, is_wanted: impl Fn(&Timing) -> bool) -> Option<(i64, Timer)> {
+        let due = |timer: &Timer| {
+            let (due, timing) = (self.due(*timer)?, self.plan.graph().timing_of(*timer));
+            (due <= self.work.time_of(&timing.lanes) && is_wanted(timing)).then_some((due, *timer))
+        };
+        (self.timeline().timers.iter().filter_map(due)).min_by_key(|(due, _)| *due)
+    }
+
+    /// An operator behind a call follows the results of the calls while some are unfinished.
+    fn may_act(&self, timing: &Timing) -> bool {
+        self.time == Time::Java || !timing.is_behind_call || self.calls.is_empty()
+    }
+
+    /// Runs a timer as if the lanes were at the time at which it is due.
+    fn fire(&mut self, state: &dyn State, timer: Timer, due: i64) -> Result<(), TaskError> {
+        let earlier = self.work.times.iter().map(|it| due.min(*it)).collect();
+        let times = std::mem::replace(&mut self.work.times, earlier);
+        let result = match timer {
+            Timer::Clock(index) => self.close_due(state, index),
+            Timer::Punctuator(index) => self.tick(state, index),
+        };
+        (self.work.times, self.needs_commit) = (times, true);
+        result
+    }
+
+    fn close_due(&mut self, state: &dyn State, index: usize) -> Result<(), TaskError> {
+        let (plan, to) = (self.plan.clone(), self.work.dues[index]);
+        let clock = &plan.graph().clocks[index];
+        let close = |cx: &mut Cx<'_>| {
+            cx.work.rank = None;
+            (clock.advance)(cx, to)
+        };
+        if self.run_timer(state, clock.node, to, close)? {
+            self.look_up_due(state, index)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn look_up_due(&mut self, state: &dyn State, index: usize) -> Result<(), TaskError> {
+        let plan = self.plan.clone();
+        let keeper = plan.graph().clocks[index].keeper.as_ref();
+        let work = &mut self.work;
+        let due = (keeper.expect("a timer keeps results").first_due)(&Cx { state, work });
+        self.work.dues[index] = due.map_err(Fault::into_error)?.unwrap_or(i64::MAX);
+        Ok(())
+    }
+
+    /// The first clock that can advance without being a timer, and how far.
     fn lagging_clock(&self) -> Option<(usize, i64)> {
         self.clocks().find_map(|(index, clock)| {
-            let limit = self.work.limits.get(index).copied().unwrap_or(i64::MAX);
-            let to = self.work.slots[clock.seen.0].min(limit);
-            (to > clock.time(&self.work.slots)).then_some((index, to))
+            let is_timer =
+                clock.is_timer && self.time != Time::Java && !self.work.is_shifted(clock);
+            let to = self.work.reach(index);
+            let lags = !is_timer && to > clock.time(&self.work.slots);
+            (lags && self.may_act(&clock.timing)).then_some((index, to))
         })
     }
 
@@ -235,57 +248,70 @@ impl Task {
         own.map(|index| (*index, &self.plan.graph().clocks[*index]))
     }
 
-    fn held_time(&self) -> i64 {
-        let times = self.hold.inputs.iter().map(|it| self.inputs[*it].time);
-        times.max().unwrap_or(-1)
+    pub(super) fn timeline(&self) -> &Timeline {
+        &self.plan.subtopologies()[self.id.subtopology].timeline
+    }
+}
+
+impl Work {
+    /// Whether each operator follows only its own records, as in Kafka Streams.
+    pub fn has_javas_time(&self) -> bool {
+        self.times.is_empty()
     }
 
-    /// The stream time of the punctuators.
-    pub(super) fn allowed_stream_time(&self) -> Option<i64> {
-        let limit = if self.is_held() {
-            self.hold.limit
+    pub fn time_of(&self, lanes: &[usize]) -> i64 {
+        (lanes.iter().map(|it| self.times[*it]).min()).unwrap_or(-1)
+    }
+
+    /// Whether a clock has seen a changed timestamp. The lanes say nothing about its time.
+    fn is_shifted(&self, clock: &Clock) -> bool {
+        self.slots[clock.shifted.0] == 1
+    }
+
+    /// How far the records that a clock has seen may take it.
+    fn reach(&self, index: usize) -> i64 {
+        let clock = &self.plan.graph().clocks[index];
+        let (seen, Timing { lanes, lag, .. }) = (self.slots[clock.seen.0], &clock.timing);
+        // A result that was kept back as long as possible can have exactly the time of the clock.
+        let lag = if *lag > 0 {
+            lag.saturating_add(clock.margin())
         } else {
-            i64::MAX
+            0
         };
-        Some(self.stream_time()?.0.min(limit)).filter(|time| *time >= 0)
+        match self.is_shifted(clock) {
+            _ if self.has_javas_time() => seen,
+            true => seen.saturating_sub(lag),
+            false => seen.min(self.time_of(lanes).saturating_sub(lag)),
+        }
     }
+}
 
-    pub(super) fn has_feeds(&self) -> bool {
-        (self.plan.feeds().iter()).any(|feed| feed.writer == self.id.subtopology)
-    }
-
-    /// Whether some results of the records so far wait only for time to be released.
-    pub(super) fn is_unsettled(&self) -> bool {
-        let slots = &self.work.slots;
-        self.clocks()
-            .any(|(_, it)| slots[it.seen.0] > it.time(slots))
-            || (!self.stream_timers.is_empty()
-                && (self.is_held_back() || self.is_stream_timer_due()))
-    }
-
-    /// No later record for this topic is older, if each source partition is in order. It is
-    /// negative if the task cannot tell.
-    pub(super) fn time_of_feed(&self, index: usize, feed: &Feed) -> i64 {
-        let bounds = feed
-            .inputs
-            .iter()
-            .filter_map(|it| self.hold.allowance.bounds.get(*it));
-        let is_ordered =
-            !self.is_held() || matches!(feed.inputs[..], [it] if self.hold.ordered.contains(&it));
-        let time = match (feed.is_retimed, is_ordered) {
-            (true, true) => self.last_sent[index],
-            (true, false) => -1,
-            (false, true) => feed
-                .inputs
-                .iter()
-                .map(|it| self.inputs[*it].last_time)
-                .max()
-                .unwrap_or(-1),
-            (false, false) => bounds.min().copied().unwrap_or(-1),
-        };
-        let clocks = feed.clocks.iter().map(|it| &self.plan.graph().clocks[*it]);
-        clocks
-            .map(|it| (it.unsent)(&self.work.slots))
-            .fold(time, i64::min)
+impl Cx<'_> {
+    /// Shows the current record to a clock. Returns the time to which its operator advances, unless
+    /// it is further already.
+    pub fn observe(&mut self, id: ClockId) -> Result<i64, Fault> {
+        let (time, work) = (self.timestamp(), &mut *self.work);
+        if work.has_javas_time() {
+            return Ok(time);
+        }
+        if time > work.future_max {
+            return Err(Fault::new(format_args!(
+                "the timestamp {time} is {} seconds ahead of the clock, and would close all windows before it. Correct the producer's clock and skip the record, set `dead_letters`, or raise `future_max`",
+                (time - work.now) / 1000
+            )));
+        }
+        let clock = &work.plan.graph().clocks[id.index];
+        if let Some(keeper) = clock.keeper.as_ref().filter(|_| clock.is_timer) {
+            work.dues[id.index] = work.dues[id.index].min((keeper.due_of)(time));
+        }
+        if work.has_shift && clock.is_retimed {
+            let slot = clock.shifted;
+            self.set_slot(slot, 1);
+        }
+        self.raise_slot(id.seen, time);
+        let clock = &self.work.plan.graph().clocks[id.index];
+        // The results that this record releases have the timestamps of earlier ones.
+        self.work.has_shift |= self.work.is_shifted(clock);
+        Ok(self.work.reach(id.index))
     }
 }

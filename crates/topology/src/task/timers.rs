@@ -4,12 +4,16 @@ use client::TimestampMs;
 
 use super::Task;
 use super::failure::Subject;
+use super::setup::Time;
 use super::work::Cx;
-
 use crate::error::{Flow, TaskError};
 use crate::graph::NodeId;
 use crate::graph::plan::Plan;
 use crate::state::State;
+
+/// A punctuator pauses after so many intervals without a record. A jump of the timestamps by years
+/// would keep it busy for ever.
+const QUIET_TICKS_MAX: i64 = 10_000;
 
 impl Task {
     pub(super) fn start_timers(&mut self, now: TimestampMs) {
@@ -50,6 +54,7 @@ impl Task {
             let punctuator = &plan.graph().punctuators[index];
             if due <= now.0
                 && self.run_timer(state, punctuator.node, now.0, |cx| {
+                    cx.work.has_shift = true;
                     (punctuator.run)(cx, now.0)
                 })?
             {
@@ -59,22 +64,93 @@ impl Task {
         Ok(())
     }
 
-    pub(super) fn punctuate_by_stream_time(
+    /// The stream time at which a punctuator runs next, unless it waits for a record.
+    pub(super) fn next_tick(&self, index: usize) -> Option<i64> {
+        let punctuator = &self.plan.graph().punctuators[index];
+        let due = self.work.slots[punctuator.due?.0];
+        // Offsets that Java has written do not say when the task was active.
+        let active = if self.active < 0 {
+            self.stream_time()?.0
+        } else {
+            self.active
+        };
+        let quiet = due
+            .saturating_add(punctuator.timing.lag)
+            .saturating_sub(active);
+        (due > 0 && quiet / punctuator.interval <= QUIET_TICKS_MAX).then_some(due)
+    }
+
+    /// Runs the punctuators that wait for a record of this input.
+    pub(super) fn start_ticking(
+        &mut self,
+        plan: &Plan,
+        state: &dyn State,
+        input: usize,
+    ) -> Result<(), TaskError> {
+        let lane = self.timeline().lane_of[input];
+        let Some(lane) = lane.filter(|_| !self.stream_timers.is_empty()) else {
+            return Ok(());
+        };
+        for index in self.stream_timers.clone() {
+            let timing = &plan.graph().punctuators[index].timing;
+            let time = self.work.time_of(&timing.lanes);
+            if timing.lanes.contains(&lane) && time >= 0 && self.next_tick(index).is_none() {
+                self.tick_at(
+                    state,
+                    index,
+                    time.saturating_sub(timing.lag).max(0),
+                    Some(i64::MAX),
+                )?;
+            }
+        }
+        if !self.waiting.is_waiting() {
+            self.active = self.active.max(self.work.times[lane]);
+        }
+        Ok(())
+    }
+
+    pub(super) fn tick(&mut self, state: &dyn State, index: usize) -> Result<(), TaskError> {
+        let due = self.next_tick(index).expect("the punctuator is due");
+        self.tick_at(state, index, due, None)
+    }
+
+    fn tick_at(
+        &mut self,
+        state: &dyn State,
+        index: usize,
+        time: i64,
+        rank: Option<i64>,
+    ) -> Result<(), TaskError> {
+        let plan = self.plan.clone();
+        let punctuator = &plan.graph().punctuators[index];
+        let slot = punctuator.due.expect("it goes by stream time");
+        let run = |cx: &mut Cx<'_>| {
+            cx.work.rank = rank;
+            cx.set_slot(slot, next_due(0, punctuator.interval, time));
+            (punctuator.run)(cx, time)
+        };
+        self.run_timer(state, punctuator.node, time, run).map(drop)
+    }
+
+    /// Runs each punctuator that is due once, with the largest timestamp of the task.
+    pub(super) fn punctuate_as_in_java(
         &mut self,
         plan: &Plan,
         state: &dyn State,
     ) -> Result<(), TaskError> {
+        if self.time != Time::Java {
+            return Ok(());
+        }
         for timer in 0..self.stream_timers.len() {
-            let punctuator = &plan.graph().punctuators[self.stream_timers[timer]];
-            let (Some(slot), Some(time)) = (punctuator.due, self.allowed_stream_time()) else {
-                continue;
-            };
-            let due = self.work.slots[slot.0];
-            if due <= time && due < i64::MAX {
-                self.run_timer(state, punctuator.node, time, |cx| {
-                    cx.set_slot(slot, next_due(due, punctuator.interval, time));
-                    (punctuator.run)(cx, time)
-                })?;
+            let index = self.stream_timers[timer];
+            let due = plan.graph().punctuators[index]
+                .due
+                .map(|it| self.work.slots[it.0]);
+            if let (Some(due), Some(time)) = (due, self.stream_time())
+                && due <= time.0
+                && due < i64::MAX
+            {
+                self.tick_at(state, index, time.0, None)?;
             }
         }
         Ok(())
@@ -86,7 +162,7 @@ impl Task {
             .iter()
             .filter_map(|it| self.plan.graph().punctuators[*it].due);
         let due = slots.map(|slot| self.work.slots[slot.0]).min();
-        due.is_some_and(|due| due < i64::MAX && Some(due) <= self.allowed_stream_time())
+        due.is_some_and(|due| due < i64::MAX && Some(TimestampMs(due)) <= self.stream_time())
     }
 
     /// Returns false if the task waits for a format, so that `run` has had no effect.
@@ -101,6 +177,7 @@ impl Task {
             return Ok(false);
         }
         (self.work.timestamp, self.work.origin) = (time, None);
+        (self.work.rank, self.work.has_shift) = (Some(i64::MAX), false);
         self.work.headers.clear();
         match self.work.atomically(state, run) {
             Ok(has_changed) => {

@@ -11,8 +11,9 @@ use super::calls::Call;
 use super::topics::{Known, Shape, TopicFacts, Topics};
 use crate::counters::Dropped;
 use crate::error::{Fault, Flow, guarded};
+use crate::formats::moment::Moment;
 use crate::graph::plan::Plan;
-use crate::graph::{ClockId, NodeId, SlotId};
+use crate::graph::{NodeId, SlotId};
 use crate::partitioner::Partitioner;
 use crate::state::buffer::{Buffer, View, Write};
 use crate::state::{State, StoreId};
@@ -76,12 +77,28 @@ pub(crate) struct Work {
     pub source_time: i64,
     /// Whether a source only finds the time of a record, and sends it nowhere.
     pub is_probing: bool,
-    /// How far each clock may go. It is empty if nothing holds the time back.
-    pub limits: Vec<i64>,
+    /// The time of each lane. It is empty with Java's time.
+    pub times: Vec<i64>,
+    /// The lane of the current record, if the record's time is its time.
+    pub simple_lane: Option<usize>,
+    /// The timestamp with which the application has written the current record.
+    pub written_time: Option<i64>,
+    /// The rank of the current record's moment. The results of a timer rank by their timestamps.
+    pub rank: Option<i64>,
+    /// Whether an operator has changed the timestamp of the current record.
+    pub has_shift: bool,
+    /// For each clock that is a timer, no deadline is earlier.
+    pub dues: Vec<i64>,
+    /// The feeds whose readers sort, each with the moment of its last record.
+    pub sorted_feeds: Vec<(usize, Moment)>,
     /// The timestamp of the current record.
     pub timestamp: i64,
     /// The largest timestamp that a record can have.
     pub time_max: i64,
+    /// The largest timestamp that a clock accepts.
+    pub future_max: i64,
+    /// The largest timestamp that raises the time of a lane.
+    pub trusted_max: i64,
     /// The headers of the current record.
     pub headers: Vec<Header>,
     pub outputs: Vec<Output>,
@@ -99,6 +116,15 @@ pub(crate) struct Work {
     /// Whether a write of the current record is beyond the strictest limits.
     has_suspect_write: bool,
     pub undo: Vec<Undo>,
+}
+
+/// What the operators after a call must know about the record that has made it.
+pub(crate) struct Cause {
+    pub times: Vec<i64>,
+    timestamp: i64,
+    rank: Option<i64>,
+    has_shift: bool,
+    headers: Vec<Header>,
 }
 
 /// How much had been done at some point of a record.
@@ -140,7 +166,15 @@ impl Work {
             origin: None,
             source_time: -1,
             is_probing: false,
-            limits: Vec::new(),
+            times: Vec::new(),
+            simple_lane: None,
+            written_time: None,
+            rank: None,
+            has_shift: false,
+            dues: vec![i64::MAX; graph.clocks.len()],
+            sorted_feeds: Vec::new(),
+            future_max: i64::MAX,
+            trusted_max: i64::MAX,
             caches: graph.caches.iter().map(|_| Cache::default()).collect(),
             letters: 0,
             late: None,
@@ -168,6 +202,7 @@ impl Work {
         self.has_suspect_write = false;
         let result = guarded(|| {
             run(&mut Cx { state, work: self })?;
+            self.add_moments(point.outputs);
             self.check_since(&point, state)
         });
         if let Err(fault) = result {
@@ -178,6 +213,40 @@ impl Work {
             !self.undo.is_empty() || self.outputs.len() > point.outputs || !self.calls.is_empty();
         self.undo.clear();
         Ok(has_changed)
+    }
+
+    /// Gives the outputs from `first` on a header if their reader cannot tell their moments otherwise.
+    fn add_moments(&mut self, first: usize) {
+        for number in 0..self.sorted_feeds.len() {
+            let feed = &self.plan.feeds()[self.sorted_feeds[number].0];
+            let (time, last) = (self.time_of(&feed.lanes), &mut self.sorted_feeds[number].1);
+            let records = self.outputs[first..].iter_mut().map(|it| &mut it.record);
+            for record in records.filter(|it| it.topic == feed.topic) {
+                let timestamp = record.timestamp.map_or(self.now, |it| it.0);
+                let rank = self.rank.unwrap_or(timestamp);
+                // The reader must keep the order of this task's records.
+                *last = Moment { time, rank }.max(*last);
+                if *last != Moment::of_record(timestamp) || self.has_shift {
+                    record.headers.push(last.header(self.has_shift));
+                }
+            }
+        }
+    }
+
+    pub fn cause(&self) -> Cause {
+        Cause {
+            times: self.times.clone(),
+            timestamp: self.timestamp,
+            rank: self.rank,
+            has_shift: self.has_shift,
+            headers: self.headers.clone(),
+        }
+    }
+
+    pub fn return_to(&mut self, cause: &Cause) {
+        (self.timestamp, self.rank) = (cause.timestamp, cause.rank);
+        self.has_shift = cause.has_shift;
+        self.headers.clone_from(&cause.headers);
     }
 
     pub fn savepoint(&self) -> Savepoint {
@@ -313,24 +382,26 @@ impl Cx<'_> {
         self.slot(slot)
     }
 
-    /// Shows the current record to a clock. Returns the time to which its operator advances, unless
-    /// it is further already.
-    pub fn observe(&mut self, clock: ClockId) -> i64 {
-        match self.work.limits.get(clock.index).copied() {
-            Some(limit) => self.raise_slot(clock.seen, self.timestamp()).min(limit),
-            None => self.timestamp(),
-        }
-    }
-
     /// Takes `time` as the time of the current record at its source. Returns whether the record
     /// goes on.
     pub fn set_source_time(&mut self, time: i64) -> bool {
-        self.work.source_time = time;
+        let work = &mut *self.work;
+        work.source_time = time;
+        work.has_shift |= work.written_time.is_some_and(|it| it != time);
+        if let Some(lane) = work
+            .simple_lane
+            .filter(|_| !work.is_probing && time <= work.trusted_max)
+        {
+            work.times[lane] = work.times[lane].max(time);
+        }
         !self.work.is_probing
     }
 
     /// Counts the current record as dropped. It never fails.
     pub fn skip(&mut self, node: NodeId, why: Dropped) -> Flow {
+        if self.work.is_probing {
+            return Ok(());
+        }
         if why == Dropped::Late {
             self.work.late = Some((node, self.timestamp(), self.work.origin));
         }

@@ -9,6 +9,7 @@ mod differential;
 mod examples;
 mod limits;
 mod operators;
+mod order;
 mod planted;
 mod ports;
 mod tasks;

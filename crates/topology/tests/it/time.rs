@@ -2,20 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use client::{Offset, TimestampMs};
-use ottla_topology::runtime::{InputOffset, MemoryState, Setup, Task, TaskId};
+use client::TimestampMs;
+use ottla_topology::runtime::{MemoryState, Setup, Task};
 use ottla_topology::{
     Dropped, Every, Long, MILLISECOND, Plan, SECOND, Session, Sliding, Source, TaskOptions,
     TestDriver, Tumbling, Utf8, Within,
 };
 
+use crate::order::{self, Dice, promise, waiting};
 use crate::tasks::{NOW, record, start};
-use crate::{numbers, plan, send};
+use crate::{numbers, plan, read, send};
 
 /// Has each operator with a time. The outputs do not depend on the order of arrival.
-fn timed() -> Plan {
+fn timed(is_fed: bool) -> Plan {
     plan(|t| {
-        let (input, ten) = (t.stream(numbers("in")), 10 * MILLISECOND);
+        let (mut input, ten) = (t.stream(numbers("in")), 10 * MILLISECOND);
+        if is_fed {
+            input = input.repartition("feed", Utf8, Long);
+        }
         let grouped = input.group_by_key("by-key", Utf8, Long);
         let tables = [
             (
@@ -46,23 +50,9 @@ fn timed() -> Plan {
     })
 }
 
-fn held(plan: &Plan, committed: &[InputOffset], state: &MemoryState) -> Task {
-    let id = TaskId {
-        subtopology: 0,
-        partition: 0,
-    };
-    let mut task = Task::new(plan, id, &TaskOptions::default(), committed, NOW).unwrap();
-    let mut setup = Setup::default();
-    setup.held_inputs = vec![0];
-    task.set_up(&setup, state).unwrap();
-    task
-}
-
 /// Processes all that is queued, and returns the outputs as text.
 fn work(task: &mut Task, state: &MemoryState) -> Vec<String> {
-    while task.step(state, NOW, usize::MAX).unwrap() > 0 || task.has_to_catch_up() {
-        task.catch_up(state).unwrap();
-    }
+    order::work(task, state);
     task.outputs()
         .map(|it| {
             format!(
@@ -75,13 +65,10 @@ fn work(task: &mut Task, state: &MemoryState) -> Vec<String> {
 
 #[test]
 fn interleaved_writers_give_the_results_of_ordered_input() {
-    let plan = timed();
-    for seed in 1..40_u64 {
-        let mut dice = seed;
-        let mut below = |end: u64| {
-            dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            ((dice >> 33) % end) as i64
-        };
+    let plan = timed(true);
+    for seed in 1..40 {
+        let mut dice = Dice(seed);
+        let mut below = |end: usize| dice.below(end) as i64;
         let (mut records, mut time) = (Vec::new(), 0);
         for number in 1..120 {
             time += 1 + below(4);
@@ -91,7 +78,7 @@ fn interleaved_writers_give_the_results_of_ordered_input() {
             ));
         }
         let last = record("in", 1000, "z", 1000);
-        let (mut ordered, mut state) = (start(&plan), MemoryState::default());
+        let (mut ordered, mut state) = (start(&timed(false)), MemoryState::default());
         records
             .iter()
             .map(|(it, _)| it)
@@ -99,7 +86,7 @@ fn interleaved_writers_give_the_results_of_ordered_input() {
             .for_each(|it| ordered.push(0, it.clone()));
         let mut expected = work(&mut ordered, &state);
 
-        let (mut task, mut found) = (held(&plan, &[], &state), Vec::new());
+        let (mut task, mut found) = (waiting(&plan, 1, &[], &state), Vec::new());
         while !records.is_empty() {
             // The first writer is the fastest.
             let writer = [0, 0, 0, 0, 1, 1, 2][below(7) as usize];
@@ -108,21 +95,21 @@ fn interleaved_writers_give_the_results_of_ordered_input() {
                 found.extend(work(&mut task, &state));
             }
             if let Some((oldest, _)) = records.first().filter(|_| below(3) == 0) {
-                task.bound(0, oldest.timestamp);
+                task.promise(0, promise(0, oldest.timestamp.0 - 1));
             }
             if below(10) == 0 {
                 let commit = task.take_commit(&state).unwrap();
                 assert_eq!(task.take_counters().dropped_for(Dropped::Late), 0);
                 state.apply(commit.changes);
-                task = held(&plan, &commit.offsets, &state);
+                task = waiting(&plan, 1, &commit.offsets, &state);
             }
         }
         task.push(0, last);
         found.extend(work(&mut task, &state));
-        assert!(task.is_held_back());
-        task.release(&task.mark());
+        assert!(task.held_time() < Some(task.newest()));
+        task.promise(0, promise(0, 1000));
         found.extend(work(&mut task, &state));
-        assert!(!task.is_held_back());
+        assert_eq!(task.held_time(), Some(task.newest()));
         expected.sort();
         found.sort();
         let wrong: Vec<_> = found.iter().filter(|it| !expected.contains(it)).collect();
@@ -135,12 +122,13 @@ fn interleaved_writers_give_the_results_of_ordered_input() {
 }
 
 #[test]
-fn a_release_closes_many_windows_in_several_steps() {
-    let (plan, state) = (timed(), MemoryState::default());
-    let mut task = held(&plan, &[], &state);
+fn a_promise_closes_many_windows_in_several_steps() {
+    let (plan, state) = (timed(true), MemoryState::default());
+    let mut task = waiting(&plan, 1, &[], &state);
     (0..2_500).for_each(|number| task.push(0, record("in", number, "a", 100 + number * 100)));
     assert_eq!(work(&mut task, &state), [""; 0]);
-    task.release(&task.mark());
+    task.promise(0, promise(0, task.newest().0));
+    task.step(&state, NOW, 1).unwrap();
     let mut all = BTreeSet::new();
     while task.has_to_catch_up() {
         task.catch_up(&state).unwrap();
@@ -152,82 +140,70 @@ fn a_release_closes_many_windows_in_several_steps() {
 }
 
 #[test]
-fn a_bound_holds_a_punctuator_and_only_a_mark_frees_changed_timestamps() {
+fn a_punctuator_runs_at_each_multiple_and_pauses_in_a_long_gap() {
     let plan = plan(|t| {
-        let shifted = t
+        let passed = t
             .stream(numbers("in"))
-            .process("shift", &[], |cx, key, value| {
-                cx.forward_at(key, value, cx.timestamp() / 10)
-            });
-        let shifted = shifted.punctuate(Every::stream_time(SECOND), |cx, time| {
-            cx.forward_at(None, time, 0)
-        });
-        shifted.filter(|key, _| key.is_none()).to(numbers("ticks"));
-        let grouped = shifted
-            .assume_partitioned()
-            .group_by_key("by-key", Utf8, Long);
-        let counts = grouped
-            .window(Tumbling::of(10 * MILLISECOND))
+            .process("pass", &[], |cx, key, it| cx.forward(key, it));
+        let every = Every::stream_time(SECOND);
+        let ticks = passed.punctuate(every, |cx, time| cx.forward(Some("tick".to_owned()), time));
+        ticks.to(numbers("out"));
+    });
+    let mut driver = TestDriver::new(&plan);
+    (0..2).for_each(|number| send(&mut driver, "in", "a", number, 500 + 2_500 * number));
+    let expected = [
+        "tick=500",
+        "a=0",
+        "tick=1000",
+        "tick=2000",
+        "tick=3000",
+        "a=1",
+    ];
+    assert_eq!(read(&mut driver, "out"), expected);
+    send(&mut driver, "in", "a", 2, 1 << 40);
+    let later = read(&mut driver, "out");
+    assert_eq!(
+        later[10_000..],
+        [format!("tick={}", 1_i64 << 40), "a=2".to_owned()]
+    );
+}
+
+#[test]
+fn a_window_waits_for_what_a_join_keeps_back() {
+    let plan = plan(|t| {
+        let (orders, payments) = (t.stream(numbers("in")), t.stream(numbers("payments")));
+        let formats = (Utf8, Long, Long);
+        let all = orders.left_join_stream(
+            "paid",
+            &payments,
+            Within::of(10 * SECOND),
+            formats,
+            |_, _| 1,
+        );
+        let counts = all
+            .group_by_key("by-key", Utf8, Long)
+            .window(Tumbling::of(SECOND))
             .count("counts");
         counts
             .on_close()
             .map(|it, count| (it.key, count))
             .to(numbers("out"));
     });
-    let state = MemoryState::default();
-    let mut task = held(&plan, &[], &state);
-    [0, 5_000]
-        .into_iter()
-        .for_each(|time| task.push(0, record("in", time, "a", time)));
-    let topics = |outputs: Vec<String>| {
-        outputs
-            .iter()
-            .map(|it| &it[..3])
-            .collect::<Vec<_>>()
-            .join(" ")
-    };
-    assert_eq!(topics(work(&mut task, &state)), "");
-    task.bound(0, TimestampMs(2_000));
-    assert_eq!(topics(work(&mut task, &state)), "tic");
-    task.release(&task.mark());
-    assert_eq!(topics(work(&mut task, &state)), "tic out");
-}
-
-#[test]
-fn a_writer_commits_its_oldest_unsent_result_and_whether_it_is_settled() {
-    let plan = plan(|t| {
-        let first = t.stream(numbers("in")).group_by_key("by-key", Utf8, Long);
-        let finals = first.window(Tumbling::of(SECOND)).count("first").on_close();
-        finals
-            .group_by("all", Utf8, Long, |_, _| String::new())
-            .window(Tumbling::of(SECOND))
-            .count("second");
-    });
-    let mut state = MemoryState::default();
-    let mut task = held(&plan, &[], &state);
-    (0..3).for_each(|number| task.push(0, record("in", number, "a", 4_500 + number * 1_000)));
-    let mut commit = |task: &mut Task| {
-        work(task, &state);
-        let mut commit = task.take_commit(&state).unwrap();
-        state.apply(commit.changes);
-        let offset = commit.offsets.remove(0);
-        (
-            offset.time_of("app-all-repartition").map(|it| it.0),
-            offset.settled(),
-        )
-    };
-    assert_eq!(commit(&mut task), (None, Offset(0)));
-    task.bound(0, TimestampMs(5_500));
-    assert_eq!(commit(&mut task), (Some(4_499), Offset(0)));
-    task.release(&task.mark());
-    assert_eq!(commit(&mut task), (Some(5_500), Offset(3)));
+    let mut driver = TestDriver::new(&plan);
+    for (topic, key, time) in [("in", "a", 0), ("in", "b", 5_000), ("payments", "b", 5_001)] {
+        send(&mut driver, topic, key, 0, time);
+    }
+    send(&mut driver, "in", "c", 0, 20_000);
+    assert_eq!(read(&mut driver, "out"), ["a=1"]);
+    assert_eq!(driver.counters().dropped_for(Dropped::Late), 0);
 }
 
 #[test]
 fn the_time_of_the_payload_orders_the_inputs() {
     for has_source_option in [false, true] {
         let plan = plan(|t| {
-            let events = t.stream(numbers("events")).with_timestamp(|_, at| *at);
+            let events = t.stream(numbers("events")).filter(|_, at| *at > 0);
+            let events = events.with_timestamp(|_, at| *at);
             let rows = match has_source_option {
                 true => t.table(
                     "rows",
@@ -275,7 +251,7 @@ fn a_source_with_other_readers_keeps_its_timestamps() {
 
 #[test]
 fn lost_and_wrong_times_follow_from_the_stores() {
-    let plan = timed();
+    let plan = timed(false);
     let records = |times: &[i64]| {
         times
             .iter()

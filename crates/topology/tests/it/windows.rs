@@ -223,6 +223,6 @@ fn a_changed_topology_keeps_the_stores_that_fit() {
     assert_eq!(
         driver.deploy(&version(20, true)).unwrap_err().to_string(),
         "the topology does not fit its state: the store `counts` was written with windows of 10 ms, \
-         but this topology has windows of 20 ms. Rename the store, or reset the application"
+         but this topology has windows of 20 ms. Rename the store and call `discard_store` with its old name, or reset the application"
     );
 }

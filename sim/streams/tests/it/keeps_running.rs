@@ -213,6 +213,7 @@ fn settings_of_the_client_that_cannot_be_followed_are_refused() {
             ("max.poll.records", "1"),
             ("acks", "1"),
             ("auto.offset.reset", "none"),
+            ("auto.offset.reset", "latest"),
         ] {
             let error = w.run(|env| async move {
                 let config =

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::ProducerRecord;
-use client::admin::Resource;
+use client::admin::{NewTopic, Resource};
 use ottla_streams_sim::Rig;
 use topology::{Long, Partitioner, Plan, SECOND, Source, Topology, TypedTopic, Utf8};
 
@@ -58,6 +58,51 @@ fn keys_of_another_partitioner_are_found_and_reported() {
             );
             instance.stop(w);
         }
+    });
+}
+
+/// Returns the instance that joins 20 keys with their rows. The topology declares no partitioner.
+fn join_of(w: &mut Rig, of_rows: Partitioner, of_stream: Partitioner) -> Instance {
+    w.run(|env| async move {
+        let topics = [NewTopic::new("rows").partitions(2)];
+        client(&env)
+            .admin()
+            .create_topics(&topics, false)
+            .await
+            .unwrap()
+    });
+    for (topic, partitioner) in [("rows", of_rows), ("in", of_stream)] {
+        w.produce_all((0..20).map(|it| it.to_string()).map(|key| {
+            let partition = partitioner.partition(key.as_bytes(), 2);
+            ProducerRecord::new(topic, "").partition(partition).key(key)
+        }));
+    }
+    let plan = plan(|t, words| {
+        let rows = t.table("rows", TypedTopic::new("rows", Utf8, Utf8));
+        (words.left_join("joined", &rows, |_, row| i64::from(row.is_some())))
+            .to(TypedTopic::new("out", Utf8, Long));
+    });
+    Instance::start_with(w, "a", plan, |it| it.dead_letters("out"))
+}
+
+#[test]
+fn a_join_stops_before_it_misses_a_key_of_another_partitioner() {
+    story(|w| {
+        join_of(w, Partitioner::Crc32, Partitioner::Murmur2).assert_failed("`Partitioner::Crc32`");
+        assert!(
+            w.read_all("out")
+                .iter()
+                .all(|it| it.value.as_ref().unwrap()[7] == 1)
+        );
+    });
+}
+
+#[test]
+fn a_join_accepts_another_partitioner_that_all_its_inputs_have() {
+    story(|w| {
+        join_of(w, Partitioner::Crc32, Partitioner::Crc32).stop(w);
+        let joined = w.read_all("out").into_iter().map(|it| it.value.unwrap()[7]);
+        assert_eq!(Vec::from_iter(joined), [1; 20]);
     });
 }
 

@@ -8,8 +8,8 @@
     reason = "the seeds are a variable, and run on threads"
 )]
 
-mod backlog;
 mod bad_input;
+mod generated;
 #[allow(dead_code, reason = "the tests do not call `main` and the query")]
 mod guide;
 mod instance;
@@ -17,7 +17,9 @@ mod keeps_running;
 mod keys;
 mod operations;
 mod planted;
+mod rule;
 mod shop;
+mod state;
 mod stories;
 mod time;
 
@@ -29,8 +31,13 @@ fn seeds_keep_the_invariants() {
 }
 
 #[test]
-fn seeds_count_a_backlog_whole() {
-    run_seeds(backlog::run);
+fn seeds_of_generated_topologies_keep_the_invariants() {
+    run_seeds(rule::under_faults);
+}
+
+#[test]
+fn seeds_agree_in_four_ways() {
+    run_seeds(rule::four_ways);
 }
 
 fn run_seeds(workload: fn(&mut ottla_streams_sim::Rig)) {

@@ -37,12 +37,18 @@ fn each_planted_bug_breaks_its_invariant() {
 }
 
 #[test]
-fn time_that_passes_a_lagging_task_makes_records_late() {
-    activate_in_thread(Some("streams-time-passes-a-lagging-task"));
-    let mut failures = (0..20).filter_map(|seed| find([seed], crate::backlog::run));
-    let is_found = failures.any(|found| found.words.contains("ST8: "));
+fn time_that_passes_unprocessed_records_changes_the_results() {
+    for (invariant, bug) in [
+        ("ST8", "streams-time-passes-a-lagging-task"),
+        ("ST9", "streams-time-passes-a-kept-result"),
+        ("ST9", "streams-records-run-ahead"),
+    ] {
+        activate_in_thread(Some(bug));
+        let mut failures = (0..40).filter_map(|seed| find([seed], crate::rule::under_faults));
+        let is_found = failures.any(|found| found.words.contains(&format!("{invariant}: ")));
+        assert!(is_found, "no seed finds {bug}");
+    }
     activate_in_thread(None);
-    assert!(is_found, "no seed finds it");
 }
 
 #[test]

@@ -192,6 +192,66 @@ fn windows_that_are_held_open_survive_a_restore() {
 }
 
 #[test]
+fn a_long_wait_is_trouble() {
+    story(|w| {
+        let instance = Instance::start(w, "a", regrouped());
+        let _open = w.run(|env| async move {
+            let mut producer = client(&env).transactional_producer("open").await.unwrap();
+            let transaction = producer.begin().await.unwrap();
+            transaction.send_all(vec![at("x", 1, 0)]).await.unwrap();
+            transaction.flush().await;
+            std::mem::forget(transaction);
+            producer
+        });
+        produce(w, [at("x", 0, 5_000)]);
+        w.run_for(15 * SECOND);
+        instance.assert_trouble("for the task that reads in");
+    });
+}
+
+#[test]
+fn a_timestamp_from_the_far_future_closes_no_window() {
+    story(|w| {
+        let now = w.run(|env| async move { env.clock().wall().0 }) / 1_000 * 1_000;
+        produce(
+            w,
+            [now, now + 3_000_000, now + 1, now + 1_000].map(|time| at("x", 0, time)),
+        );
+        Instance::start(w, "a", regrouped()).assert_failed("ahead of the clock");
+        assert_eq!(results(w, "x"), [0; 0]);
+        let second = Instance::start_with(w, "a", regrouped(), |it| it.dead_letters("dead"));
+        assert_eq!(
+            (results(w, "x"), late(&second), w.read_all("dead").len()),
+            (vec![2], 0, 1)
+        );
+    });
+}
+
+#[test]
+fn a_producer_that_is_behind_the_others_loses_no_record() {
+    story(|w| {
+        let plan = plan(|_, words| {
+            let windows = words
+                .group_by_key("words", Utf8, Utf8)
+                .window(Tumbling::of(SECOND));
+            let all = windows
+                .count("counts")
+                .on_close()
+                .group_by("all", Utf8, Long, |_, _| "all".to_owned());
+            all.reduce("sums", |sum, it| sum + it)
+                .to(TypedTopic::new("out", Utf8, Long));
+        });
+        let instance = Instance::start(w, "a", plan);
+        for time in (0..20).map(|it| it * 500) {
+            produce(w, [at("x", 0, time + 60_000), at("y", 1, time)]);
+            w.run_for(SECOND / 2);
+        }
+        w.run_for(5 * SECOND);
+        assert_eq!((results(w, "all").last(), late(&instance)), (Some(&38), 0));
+    });
+}
+
+#[test]
 fn future_max_repairs_the_time_after_a_wrong_clock() {
     story(|w| {
         let now = w.run(|env| async move { env.clock().wall().0 }) / 1_000 * 1_000;
@@ -199,7 +259,7 @@ fn future_max_repairs_the_time_after_a_wrong_clock() {
             w,
             [now - 1_000, now, now + 3_000_000, now + 1].map(|time| at("x", 0, time)),
         );
-        let first = Instance::start(w, "a", by_key());
+        let first = Instance::start_with(w, "a", by_key(), |it| it.future_max(60 * MINUTE));
         assert_eq!((results(w, "x"), late(&first)), (vec![1, 1], 1));
         first.stop(w);
         produce(w, [at("x", 0, now + 2)]);
@@ -263,6 +323,37 @@ fn the_crash_test_fails_if_crashes_make_records_late() {
     let found = find(0..40, |w| run(w, true)).unwrap();
     assert!(found.words.contains("late only because"), "{}", found.words);
     check(0..2, |w| run(w, false));
+}
+
+#[test]
+fn the_crash_test_fails_if_lag_hides_records_from_a_store() {
+    let plan = plan(|t, words| {
+        let seen = t.expiring_store("seen", Utf8, Utf8, SECOND);
+        let alarms = words
+            .select_key(|_, it| it.clone())
+            .with_formats(Utf8, Utf8);
+        let first = alarms.process("first", &[&seen.clone()], move |cx, key, alarm| {
+            if cx.get(&seen, &key)?.is_none() {
+                cx.put(&seen, &key, &alarm)?;
+                cx.forward(key, alarm)?;
+            }
+            Ok(())
+        });
+        first.to(TypedTopic::new("out", Utf8, Utf8));
+    });
+    let run = |w: &mut Rig| {
+        let app = Deployment::of(&plan).start(w);
+        app.all_faults(w);
+        // Each alarm comes from both partitions in turn, every 2.1 seconds.
+        w.produce_all((0..70).map(|it| at(&(it % 7).to_string(), it as i32 % 2, it * 300)));
+        app.heal_and_verify(w);
+        assert_eq!(w.read_all("out").len(), 70);
+    };
+    check([0], run);
+    types::mutants::activate_in_thread(Some("streams-records-run-ahead"));
+    let words = find(0..5, run).unwrap().words;
+    types::mutants::activate_in_thread(None);
+    assert!(words.contains("ST9: "), "{words}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Builds the topology of a case. The functions equal those in `Differential.java`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_topology::{
@@ -45,14 +46,17 @@ enum Node {
 struct Interpreter {
     t: Topology,
     nodes: Vec<Node>,
+    topics: BTreeSet<String>,
     other_branch: Option<Texts>,
 }
 
-pub fn build(operators: &[Operator]) -> Result<Plan, BuildError> {
+/// `topics` are the inputs of Java's subtopologies.
+pub fn build(operators: &[Operator], topics: BTreeSet<String>) -> Result<Plan, BuildError> {
     let mut it = Interpreter {
         t: Topology::new("app"),
         nodes: Vec::new(),
         other_branch: None,
+        topics,
     };
     for operator in operators {
         let node = it.add(operator);
@@ -219,16 +223,21 @@ impl Interpreter {
                 let join = move |key: Option<&String>, value: Text, row: Text| {
                     value.map(|value| with_key(key, left(&value, row.as_ref())))
                 };
+                // Java does not repartition a stream that feeds its own table.
+                let stream = match self.topics.contains(&format!("{name}-repartition")) {
+                    true => stream(0).clone(),
+                    false => stream(0).assume_partitioned(),
+                };
                 // Java's joins drop null values.
                 match it.how.as_str() {
                     "inner" => nullable_keys(
-                        &stream(0)
+                        &stream
                             .join_with_key(name, table, move |key, value, row| {
                                 join(Some(key), value, Some(row))
                             })
                             .drop_null_values(),
                     ),
-                    _ => stream(0)
+                    _ => stream
                         .left_join_with_key(name, table, move |key, value, row| {
                             join(key.as_ref(), value, row)
                         })

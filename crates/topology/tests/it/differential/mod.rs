@@ -58,7 +58,11 @@ fn all_topics_have_the_bytes_of_java() {
 }
 
 fn compare(case: &Case) -> Result<(), String> {
-    let plan = interpreter::build(&case.operators).map_err(|error| error.to_string())?;
+    let plan = interpreter::build(
+        &case.operators,
+        case.subtopologies.iter().flatten().cloned().collect(),
+    )
+    .map_err(|error| error.to_string())?;
     let short = |topic: &str| topic.trim_start_matches("app-").to_owned();
     let inputs = plan
         .subtopologies()
@@ -86,7 +90,7 @@ fn compare(case: &Case) -> Result<(), String> {
 }
 
 fn run(plan: &Plan, events: &[Vec<Value>]) -> Result<BTreeMap<String, Vec<Written>>, TaskError> {
-    let mut driver = TestDriver::new(plan);
+    let mut driver = TestDriver::new(plan).time_as_in_java();
     for event in events {
         let text = |index: usize| event[index].as_str().map(str::to_owned);
         match event[0].as_str().unwrap() {
