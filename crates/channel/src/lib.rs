@@ -8,6 +8,7 @@ mod dialer;
 mod handshake;
 mod login;
 mod tls;
+mod tokens;
 
 pub use dialer::{Channel, Dialer};
 pub use handshake::shake_hands;

@@ -16,6 +16,8 @@ use security::sasl::{Mechanism, oauthbearer, plain};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use types::{ErrorCode, Mono};
 
+use crate::tokens::TokenSource;
+
 /// Of both requests. Kafka has it since 2.2.
 const VERSION: i16 = 1;
 const ANSWER_BYTES_MAX: u32 = 64 * 1024;
@@ -26,13 +28,14 @@ pub struct Credentials {
     pub mechanism: Mechanism,
     /// OAUTHBEARER does not use it.
     pub user: String,
-    /// The password, or the token of OAUTHBEARER.
+    /// The password, or a token of OAUTHBEARER that is never renewed.
     pub secret: Secret,
     /// Whether user and password are the id and the HMAC of a delegation token.
     pub is_delegated: bool,
     /// The last one, because it takes milliseconds to compute.
     salted_password: Mutex<Option<(Salt, Secret)>>,
     logins: AtomicU64,
+    tokens: Option<TokenSource>,
 }
 
 impl Credentials {
@@ -45,6 +48,24 @@ impl Credentials {
             is_delegated: false,
             salted_password: Mutex::default(),
             logins: AtomicU64::new(0),
+            tokens: None,
+        }
+    }
+
+    /// Logs in with OAUTHBEARER, and calls `fetch` for the token of each login. A connection logs in when it opens, and
+    /// again after three quarters of its session, which ends with its token.
+    ///
+    /// A client has several connections, so `fetch` should keep a token that is expensive to get. It should replace it in
+    /// the last quarter of its life at the latest. If `fetch` fails, the client tries again.
+    #[must_use]
+    pub fn oauth<F, E>(fetch: impl Fn() -> F + Send + Sync + 'static) -> Credentials
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        Credentials {
+            tokens: Some(TokenSource::new(fetch)),
+            ..Credentials::new(Mechanism::OAuthBearer, "", Secret::new(""))
         }
     }
 
@@ -57,6 +78,7 @@ impl Credentials {
         Login {
             credentials: self,
             client_id,
+            token: None,
             began: env.clock().mono(),
             awaited: Awaited::Handshake(random),
         }
@@ -78,6 +100,7 @@ impl Credentials {
 pub struct Login<'a> {
     credentials: &'a Credentials,
     client_id: &'a str,
+    token: Option<Secret>,
     began: Mono,
     awaited: Awaited,
 }
@@ -106,6 +129,7 @@ impl Login<'_> {
         reader: &mut (dyn AsyncRead + Unpin + Send),
         writer: &mut (dyn AsyncWrite + Unpin + Send),
     ) -> io::Result<Option<Mono>> {
+        self.fetch_token().await?;
         let mut progress = self.begin()?;
         loop {
             match progress {
@@ -123,6 +147,14 @@ impl Login<'_> {
             reader.read_exact(&mut answer).await?;
             progress = self.receive(answer.into())?;
         }
+    }
+
+    /// Gets a new token, if the credentials have a source for them. It comes before [`Login::begin`].
+    pub async fn fetch_token(&mut self) -> io::Result<()> {
+        if let Some(tokens) = &self.credentials.tokens {
+            self.token = Some(tokens.fetch().await?);
+        }
+        Ok(())
     }
 
     pub fn begin(&self) -> io::Result<Progress> {
@@ -163,7 +195,10 @@ impl Login<'_> {
         let (it, nothing) = (self.credentials, Awaited::Last(Secret::new("")));
         match it.mechanism {
             Mechanism::Plain => (nothing, plain::message(&it.user, &it.secret)),
-            Mechanism::OAuthBearer => (nothing, oauthbearer::message(&it.secret)),
+            Mechanism::OAuthBearer => {
+                let token = self.token.as_ref().unwrap_or(&it.secret);
+                (nothing, oauthbearer::message(token))
+            }
             Mechanism::Scram(hash) => {
                 let (client, message) =
                     scram::Client::begin(hash, &it.user, it.is_delegated, scram::nonce(random));

@@ -72,6 +72,8 @@ impl Protocol {
 /// Reads `security.protocol`, `ssl.*` and `sasl.*`, and ignores other settings. A login without a
 /// user in them comes from the section `KafkaClient` of the JAAS file in `KAFKA_OPTS`.
 ///
+/// OAUTHBEARER reads the file `sasl.oauthbearer.token.endpoint.url` at each login, so another program can renew the token.
+///
 /// # Errors
 /// One of them is missing, is not valid, or promises protection and would have no effect.
 pub fn dialer(properties: &Properties) -> Result<Dialer> {
@@ -141,6 +143,11 @@ pub fn node_credentials(
     )
 }
 
+fn read_token(path: &str) -> Result<String> {
+    let read = || anyhow::Ok(text::decode(&std::fs::read(path)?)?);
+    read().with_context(|| format!("cannot read {path}"))
+}
+
 fn login(
     mechanism: Mechanism,
     properties: &Properties,
@@ -151,13 +158,11 @@ fn login(
         let path = crate::jwks::file_path(url).context(
             "sasl.oauthbearer.token.endpoint.url must name a file with a token: file:/PATH",
         )?;
-        let read = || anyhow::Ok(text::decode(&std::fs::read(path)?)?);
-        let token = read().with_context(|| format!("cannot read {path}"))?;
-        return Ok(Credentials::new(
-            mechanism,
-            "",
-            Secret::new(token.trim_ascii()),
-        ));
+        let path = path.to_owned();
+        read_token(&path)?;
+        return Ok(Credentials::oauth(move || {
+            std::future::ready(read_token(&path))
+        }));
     }
     let option = |name: &str| {
         let found = options
