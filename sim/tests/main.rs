@@ -11,6 +11,7 @@ mod guide;
 mod mutants;
 mod oracles;
 mod readers;
+mod rust_client;
 mod seeds;
 mod services;
 mod tools;

@@ -4,6 +4,22 @@
 //! then. Others (creating, deleting) are repeated only if the failed try had no effect; otherwise
 //! [`Error::outcome`] says that the result is unknown. Results are per item: one topic can be
 //! created while another is refused.
+//!
+//! ```no_run
+//! use ottla_client::admin::NewTopic;
+//! use ottla_client::{Client, Env, ErrorCode, Result};
+//!
+//! async fn create_orders(client: Client<impl Env>) -> Result<()> {
+//!     let topics = [NewTopic::new("orders").partitions(6)];
+//!     for (_name, created) in client.admin().create_topics(&topics, false).await? {
+//!         match created {
+//!             Err(error) if error.code() != Some(ErrorCode::TOPIC_ALREADY_EXISTS) => return Err(error),
+//!             _ => {}
+//!         }
+//!     }
+//!     Ok(())
+//! }
+//! ```
 
 mod links;
 mod objects;

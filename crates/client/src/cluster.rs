@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Entropy, Env};
 use protocol::metadata_request::MetadataRequestTopic;
-use protocol::{FindCoordinatorRequest, MetadataRequest, Request, Str};
+use protocol::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, Request, Str};
 use rand_core::Rng;
 use types::{ErrorCode, Mono};
 
@@ -274,14 +274,28 @@ impl<E: Env> Cluster<E> {
     /// # Errors
     /// No broker answers. If only a topic has an error, see [`Metadata::topic_error`].
     pub async fn refresh(&mut self, topics: Topics<'_>, deadline: Mono) -> Result<()> {
+        self.describe(topics, deadline).await.map(drop)
+    }
+
+    /// The same. It also returns the response, so that another `Cluster` can apply it.
+    pub(crate) async fn describe(
+        &mut self,
+        topics: Topics<'_>,
+        deadline: Mono,
+    ) -> Result<MetadataResponse> {
         let connection = self.any(deadline).await?;
         let deadline = self.request_deadline(deadline);
         let allow = self.allow_auto_create;
         let call = connection.call(|version| metadata_request(topics, allow, version), deadline);
         let response = call.await.map_err(Error::only_asked)?;
+        self.apply(&response, topics == Topics::All)?;
+        Ok(response)
+    }
+
+    /// With `all`, the response describes all topics.
+    pub(crate) fn apply(&mut self, response: &MetadataResponse, all: bool) -> Result<()> {
         let now = self.now();
-        let all = topics == Topics::All;
-        self.metadata.apply(&response, all, now)
+        self.metadata.apply(response, all, now)
     }
 
     /// Sends metadata requests until a broker answers.
@@ -289,10 +303,19 @@ impl<E: Env> Cluster<E> {
     /// # Errors
     /// No broker answered before `deadline`.
     pub async fn refresh_until(&mut self, topics: Topics<'_>, deadline: Mono) -> Result<()> {
+        self.describe_until(topics, deadline).await.map(drop)
+    }
+
+    /// The same, with the response.
+    pub(crate) async fn describe_until(
+        &mut self,
+        topics: Topics<'_>,
+        deadline: Mono,
+    ) -> Result<MetadataResponse> {
         let mut backoff = Backoff::new(deadline);
         loop {
-            match self.refresh(topics, deadline).await {
-                Ok(()) => return Ok(()),
+            match self.describe(topics, deadline).await {
+                Ok(response) => return Ok(response),
                 Err(error) if error.is_retriable() => self.pause(&mut backoff, error).await?,
                 Err(error) => return Err(error),
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::{
     Acks, Assignor, ClientOptions, Codec, ConsumerOptions, Error, GroupOptions, GroupProtocol,
-    Isolation, ProducerOptions, Reset, Result, Str, TransactionOptions,
+    Isolation, Partitioner, ProducerOptions, Reset, Result, Str, TransactionOptions,
 };
 
 /// With the consumer protocol, the coordinator decides these.
@@ -121,6 +121,7 @@ impl Config {
             }
             "enable.idempotence" => producer.idempotent = choice(value, FLAGS)?,
             "compression.type" => producer.codec = choice(value, CODECS)?,
+            "partitioner" => producer.partitioner = choice(value, PARTITIONERS)?,
             "linger.ms" => producer.linger = millis(value)?,
             "batch.size" => producer.batch_bytes = number::<usize>(value)?.max(1),
             "max.request.size" => producer.request_bytes_max = number(value)?,
@@ -183,7 +184,7 @@ fn instead(name: &str) -> &'static str {
     match name {
         _ if name.ends_with("serializer") => "use a `typed::TypedTopic`",
         "retries" | "message.timeout.ms" => "the producer tries until delivery.timeout.ms",
-        "partitioner.class" | "partitioner" => "set the partition of each record",
+        "partitioner.class" => "use partitioner, or `Partitioner::custom`",
         "reconnect.backoff.ms" | "reconnect.backoff.max.ms" => "connections use retry.backoff.ms",
         "queue.buffering.max.ms" => "use linger.ms",
         "compression.codec" => "use compression.type",
@@ -209,6 +210,12 @@ const CODECS: Choices<Codec> = &[
     ("lz4", Codec::Lz4),
     ("zstd", Codec::Zstd),
 ];
+/// The names in librdkafka. Those without `_random` would put all records without a key into one partition.
+const PARTITIONERS: Choices<Partitioner> = &[
+    ("murmur2_random", Partitioner::Murmur2),
+    ("consistent_random", Partitioner::Crc32),
+    ("fnv1a_random", Partitioner::Fnv1a),
+];
 const ISOLATIONS: Choices<Isolation> = &[
     ("read_uncommitted", Isolation::ReadUncommitted),
     ("read_committed", Isolation::ReadCommitted),
@@ -228,11 +235,11 @@ const ASSIGNORS: Choices<Assignor> = &[
     ("CooperativeStickyAssignor", Assignor::CooperativeSticky),
 ];
 
-fn choice<T: Copy>(value: &str, choices: Choices<T>) -> Parsed<T> {
+fn choice<T: Clone>(value: &str, choices: Choices<T>) -> Parsed<T> {
     let found = choices
         .iter()
         .find(|(name, _)| name.eq_ignore_ascii_case(value));
-    found.map(|(_, chosen)| *chosen).ok_or_else(|| {
+    found.map(|(_, chosen)| chosen.clone()).ok_or_else(|| {
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
         format!("the value must be one of {}", names.join(", "))
     })

@@ -33,8 +33,10 @@ use crate::{Error, Result};
 const API_VERSIONS_FIRST: i16 = 4;
 /// Several frames are sent in one write of up to this size.
 const WRITE_BYTES_MAX: usize = 256 * 1024;
-/// How much memory is reserved for a response before it arrives.
-const READ_RESERVE_MAX: usize = 256 * 1024;
+/// The memory for a whole response is reserved only after so much of it has arrived.
+const TRUSTED_BYTES: usize = 64 * 1024;
+/// The pause before a connection asks again for a token that it has not got.
+const TOKEN_RETRY_MS: i64 = 1_000;
 /// How a listener with TLS begins its answer to a request in plain text.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
@@ -55,7 +57,7 @@ impl<E: Env> Clone for Connection<E> {
 #[derive(Debug)]
 struct Shared<E: Env> {
     env: E,
-    link: Arc<Link>,
+    link: Link,
 }
 
 #[derive(Debug)]
@@ -306,18 +308,10 @@ impl<E: Env> Connection<E> {
             Either::First(link) => Ok(Connection {
                 shared: Arc::new(Shared {
                     env: env.clone(),
-                    link: Arc::new(link?),
+                    link: link?,
                 }),
             }),
             Either::Second(()) => Err(Error::timeout(format!("connecting to {peer}"), false)),
-        }
-    }
-
-    /// The same connection, for a background task.
-    pub(crate) fn for_task(&self) -> Connection<AnyEnv> {
-        let (env, link) = (AnyEnv::of(&self.shared.env), self.shared.link.clone());
-        Connection {
-            shared: Arc::new(Shared { env, link }),
         }
     }
 
@@ -458,8 +452,12 @@ impl Input {
                 }
                 missing = 4 + size - self.buffer.len();
             }
-            let grown = READ_RESERVE_MAX.max(self.buffer.len());
-            self.buffer.reserve(missing.max(16 * 1024).min(grown));
+            // Growing step by step would copy a large response several times.
+            let wanted = match self.buffer.len() < TRUSTED_BYTES {
+                true => missing.clamp(16 * 1024, TRUSTED_BYTES),
+                false => missing,
+            };
+            self.buffer.reserve(wanted);
             if reader.read_buf(&mut self.buffer).await? == 0 {
                 let text = "the broker closed the connection";
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
@@ -598,6 +596,13 @@ impl Session {
             return Ok(());
         };
         let mut login = credentials.login(&self.env, &self.client_id);
+        if let Err(error) = login.fetch_token().await {
+            // The session has some time left.
+            tracing::warn!(%error, "cannot log in again; trying again");
+            let due = self.env.clock().mono().after_ms(TOKEN_RETRY_MS);
+            self.next_login = Some((due, credentials));
+            return Ok(());
+        }
         let mut progress = login.begin()?;
         let due = loop {
             let frames = match progress {

@@ -25,6 +25,24 @@
 #![doc = include_str!("../examples/invoicer/exactly_once.rs")]
 //! ```
 //!
+//! # More examples
+//!
+//! | Task | Example |
+//! |---|---|
+//! | write a record | [`producer`] |
+//! | write without waiting for room | [`Producer::try_send`] |
+//! | put keys where librdkafka puts them | [`Partitioner`] |
+//! | read in a `select!` loop | [`Subscription::next`] |
+//! | read records one by one, and commit | [`Subscription::stream`] |
+//! | process records concurrently | [`Progress`] |
+//! | act on a rebalance | [`guide::from_rdkafka`] |
+//! | pause partitions | [`Consumer::pause`] |
+//! | read without a group | [`consumer`] |
+//! | abort a transaction, and read its records again | [`TransactionalProducer::attach`] |
+//! | log in with OAuth | [`ClientOptions::security`] |
+//! | create a topic | [`admin`] |
+//! | export metrics | [`metrics`] |
+//!
 //! # The parts
 //!
 //! | Module | Content |
@@ -36,6 +54,7 @@
 //! | [`share`] | a consumer that takes records from a queue, as a member of a share group |
 //! | [`typed`] | keys and values as Rust types: text, numbers, JSON, or your own format |
 //! | [`table`] | state in a compacted topic, which several processes read and change |
+//! | [`metrics`] | what producers and consumers count |
 //! | [`offsets`] | finds offsets by position or time |
 //! | [`cluster`] | connections to brokers, and retries |
 //! | [`metadata`] | brokers, topics and leaders |
@@ -44,7 +63,7 @@
 //! After an error, [`Error::outcome`] and [`DeliveryError`] tell whether the request certainly had
 //! no effect, or whether this is unknown.
 //!
-//! Each connection, producer and group membership has a background task.
+//! Each connection, producer, consumer and group membership has a background task.
 //!
 //! For TLS and SASL, see [`ClientOptions::security`].
 
@@ -59,9 +78,11 @@ pub mod cluster;
 mod config;
 pub mod connection;
 pub mod consumer;
+mod errands;
 mod error;
 pub mod group;
 pub mod metadata;
+pub mod metrics;
 pub mod offsets;
 mod options;
 pub mod producer;
@@ -86,14 +107,15 @@ pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, LogState, Reset, S
 pub use error::{Error, Outcome, Result};
 pub use group::{
     Assignor, Batch, CommittedOffset, GroupConsumer, GroupMetadata, GroupOptions, GroupProtocol,
-    Polled, RebalanceListener, Subscription,
+    Polled, Progress, RebalanceListener, Subscription,
 };
 pub use metadata::{Metadata, Node, Partition, Topic, TopicPartition};
 pub use offsets::{FoundOffset, Isolation, OffsetSpec};
 pub use options::{ClientOptions, parse_bootstrap};
 pub use producer::{
-    Acks, Delivered, Delivery, DeliveryError, Producer, ProducerOptions, ProducerRecord,
-    Transaction, TransactionError, TransactionOptions, TransactionProtocol, TransactionalProducer,
+    Acks, Delivered, Delivery, DeliveryError, Partitioner, Producer, ProducerOptions,
+    ProducerRecord, Transaction, TransactionError, TransactionOptions, TransactionProtocol,
+    TransactionalProducer, TrySendError,
 };
 
 // Types of other crates that appear in this one's interface.

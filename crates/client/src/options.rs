@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use env::{Clock, Either, Env, race};
+
 use crate::{Dialer, Error, Result};
 
 /// The port of addresses that contain none.
@@ -14,7 +16,17 @@ pub struct ClientOptions {
     pub bootstrap: Vec<(String, u16)>,
     /// The name of this client in logs, quotas and groups of the broker. Default: `ottla`.
     pub client_id: String,
-    /// TLS and SASL. `ottla_pki::dialer` makes it from the settings of Kafka's clients.
+    /// TLS and SASL. `ottla_pki::dialer` makes it from the settings of Kafka's clients. For OAuth tokens from your own
+    /// code, use [`Credentials::oauth`](crate::Credentials::oauth):
+    ///
+    /// ```
+    /// use ottla_client::{Config, Credentials};
+    /// # async fn ask_the_provider() -> std::io::Result<String> { Ok(String::new()) }
+    ///
+    /// let mut config = Config::new("localhost:9092")?;
+    /// config.client.security.sasl = Some(Credentials::oauth(ask_the_provider).into());
+    /// # Ok::<(), ottla_client::Error>(())
+    /// ```
     pub security: Dialer,
     /// How long an operation can take, with all its tries. Default: 30 s.
     pub timeout: Duration,
@@ -70,6 +82,20 @@ impl ClientOptions {
         self.request_timeout = self.request_timeout.min(timeout);
         self.connect_timeout = self.connect_timeout.min(timeout);
         self
+    }
+}
+
+/// Cancels `work` after `timeout`. `what` names it in the error.
+pub(crate) async fn within<T>(
+    env: &impl Env,
+    timeout: Duration,
+    what: &str,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let late = env.clock().sleep_until(env.clock().mono().after(timeout));
+    match race(work, late).await {
+        Either::First(result) => result,
+        Either::Second(()) => Err(Error::timeout(what, true)),
     }
 }
 

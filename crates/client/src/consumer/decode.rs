@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use protocol::fetch_response::AbortedTransaction;
 use records::{
-    Batch, BatchError, Batches, ControlRecord, Header, TimestampType, TransactionResult,
+    Batch, BatchError, BatchHeader, Batches, ControlRecord, Header, Record, TimestampType,
+    TransactionResult,
 };
 use types::{LeaderEpoch, Offset, TimestampMs};
 
+use super::Position;
 use crate::metadata::TopicPartition;
 
 /// A record with its position and metadata.
@@ -30,6 +32,33 @@ pub struct ConsumerRecord {
     pub value: Option<Bytes>,
     /// The headers.
     pub headers: Vec<Header>,
+}
+
+impl ConsumerRecord {
+    #[inline]
+    pub(super) fn new(at: &TopicPartition, batch: &BatchHeader, record: Record) -> ConsumerRecord {
+        ConsumerRecord {
+            at: at.clone(),
+            offset: record.offset,
+            timestamp: record.timestamp,
+            timestamp_type: batch.attributes.timestamp_type(),
+            leader_epoch: batch.leader_epoch,
+            key: record.key,
+            value: record.value,
+            headers: record.headers,
+        }
+    }
+
+    /// The position after this record.
+    #[inline]
+    pub(crate) fn next_position(&self) -> Position {
+        position(self.offset.plus(1), self.leader_epoch)
+    }
+}
+
+#[inline]
+pub(super) fn position(offset: Offset, epoch_before: LeaderEpoch) -> Position {
+    (offset, (epoch_before.0 >= 0).then_some(epoch_before))
 }
 
 /// The records of one partition in a fetch response.
@@ -62,6 +91,9 @@ pub(crate) fn decode(bytes: Bytes, reading: Reading<'_>) -> Result<Decoded, Batc
 }
 
 /// Passes on the batches that have records for the reader. Returns the position after all complete batches.
+///
+/// It verifies the checksums of the other batches. Those that it passes on are verified by whoever reads them, because
+/// that also loads them into the cache.
 pub(super) fn visit(
     bytes: Bytes,
     reading: Reading<'_>,
@@ -80,9 +112,6 @@ pub(super) fn visit(
         };
         let header = *batch.header();
         let last = header.last_offset();
-        if reading.check_crc {
-            batch.verify_crc()?;
-        }
         while let Some(transaction) = aborted.pop_if(|t| t.first_offset <= last.0) {
             aborting.insert(transaction.producer_id);
         }
@@ -96,10 +125,12 @@ pub(super) fn visit(
                 && header.attributes.is_transactional()
                 && aborting.contains(&header.producer_id.0)
         };
+        if last >= reading.position && !hidden {
+            take(batch)?;
+        } else if reading.check_crc {
+            batch.verify_crc()?;
+        }
         if last >= reading.position {
-            if !hidden {
-                take(batch)?;
-            }
             next = Some((last.plus(1), header.leader_epoch));
         }
     }
@@ -122,22 +153,14 @@ fn read_batch(
     reading: &Reading<'_>,
     records: &mut Vec<ConsumerRecord>,
 ) -> Result<(), BatchError> {
-    let header = *batch.header();
+    if reading.check_crc {
+        batch.verify_crc()?;
+    }
     for record in batch.records(reading.decompressed_bytes_max)? {
         let record = record?;
-        if record.offset < reading.position {
-            continue;
+        if record.offset >= reading.position {
+            records.push(ConsumerRecord::new(reading.at, batch.header(), record));
         }
-        records.push(ConsumerRecord {
-            at: reading.at.clone(),
-            offset: record.offset,
-            timestamp: record.timestamp,
-            timestamp_type: header.attributes.timestamp_type(),
-            leader_epoch: header.leader_epoch,
-            key: record.key,
-            value: record.value,
-            headers: record.headers,
-        });
     }
     Ok(())
 }

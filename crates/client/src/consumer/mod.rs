@@ -1,8 +1,26 @@
 //! The consumer reads records from partitions.
 //!
-//! There is at most one fetch per broker at a time. Fetches continue between calls of
-//! [`Consumer::poll`], and a poll can be cancelled. The position of a partition is the offset after
-//! the last record that was *returned*; this is the offset to commit.
+//! There is at most one fetch per broker at a time. A poll starts the next fetches before it returns records, within
+//! [`ConsumerOptions::fetch_ahead_bytes`]. All requests continue between calls of [`Consumer::poll`], so a cancelled
+//! poll loses no progress. The position of a partition is the offset after the last record that was *returned*; this
+//! is the offset to commit.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use ottla_client::{Client, Env, OffsetSpec, Result, Start, TopicPartition};
+//!
+//! async fn print_a_partition(client: Client<impl Env>) -> Result<()> {
+//!     let (mut consumer, at) = (client.consumer(), TopicPartition::new("orders", 0));
+//!     consumer.assign([(at.clone(), Start::Place(OffsetSpec::Earliest))]);
+//!     while consumer.lag(&at) != Some(0) {
+//!         for record in consumer.poll(Duration::from_secs(1)).await? {
+//!             println!("{}: {:?}", record.offset, record.value);
+//!         }
+//!     }
+//!     Ok(())
+//! }
+//! ```
 //!
 //! Invariants:
 //! * Records of a partition are returned in the order of their offsets, and only once, unless the
@@ -11,20 +29,24 @@
 //!
 //! For members of a group, see [`crate::group`].
 
-use std::collections::{BTreeMap, VecDeque};
-use std::future::Future;
-use std::pin::Pin;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Spawner, race};
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::FetchResponse;
 use types::{LeaderEpoch, Mono, Offset, mutant};
 
-use crate::cluster::{Cluster, QUIET_TRIES, Repeat};
-use crate::{ClientOptions, Connection, Error, Metadata, OffsetSpec, Result, TopicPartition};
+use crate::cluster::{Cluster, QUIET_TRIES};
+use crate::errands::Errands;
+use crate::metrics::ConsumerMetrics;
+use crate::{ClientOptions, Connection, Error, Isolation, Metadata, Result, TopicPartition};
 
+mod buffer;
 pub(crate) mod decode;
+mod delivery;
+mod lookups;
 mod options;
 mod peek;
 mod requests;
@@ -32,7 +54,11 @@ mod responses;
 #[doc(hidden)]
 pub mod session;
 
+use buffer::Buffer;
+pub(crate) use buffer::Position;
 pub use decode::ConsumerRecord;
+use delivery::Turns;
+use lookups::Found;
 pub use options::{ConsumerOptions, Reset, Start};
 pub use peek::Peeked;
 use session::Session;
@@ -48,6 +74,16 @@ pub struct LogState {
     pub last_stable: Offset,
 }
 
+impl LogState {
+    /// The end of the readable records.
+    fn end(self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.last_stable,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Assigned {
     start: Start,
@@ -55,8 +91,9 @@ struct Assigned {
     /// Changes with each seek.
     token: u64,
     paused: bool,
-    /// Whether fetched records are waiting to be returned.
-    buffered: bool,
+    buffer: Buffer,
+    /// A fetch behind the buffer was refused. It is repeated when the buffer is empty.
+    is_stalled: bool,
     not_before: Mono,
     tries: u32,
     /// The error of the last try.
@@ -72,6 +109,8 @@ struct Broker {
     session: Session,
     /// Whether a fetch or an attempt to connect is under way.
     in_flight: bool,
+    /// When the last fetch was answered.
+    answered_at: Option<Mono>,
     not_before: Mono,
     tries: u32,
 }
@@ -95,15 +134,6 @@ fn first_offsets(records: &[ConsumerRecord]) -> Vec<(&TopicPartition, Offset)> {
     first.into_iter().collect()
 }
 
-/// Fetched records of a partition that were not returned yet.
-#[derive(Debug)]
-struct Chunk {
-    at: TopicPartition,
-    token: u64,
-    records: std::vec::IntoIter<ConsumerRecord>,
-    next: (Offset, LeaderEpoch),
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     token: u64,
@@ -122,6 +152,7 @@ struct Fetched {
 enum Event<E: Env> {
     Connected(i32, Vec<TopicPartition>, Result<Connection<E>>),
     Fetched(Fetched),
+    Found(Found),
 }
 
 /// Reads records from partitions.
@@ -132,8 +163,12 @@ pub struct Consumer<E: Env> {
     brokers: Brokers,
     /// Fetches wait, so they have connections of their own.
     connections: BTreeMap<i32, Connection<E>>,
-    fetches: FuturesUnordered<Pin<Box<dyn Future<Output = Event<E>> + Send>>>,
-    chunks: VecDeque<Chunk>,
+    errands: Errands,
+    /// The requests that are under way.
+    events: FuturesUnordered<BoxFuture<'static, Event<E>>>,
+    is_looking_up: bool,
+    turns: Turns,
+    metrics: ConsumerMetrics,
     next_token: u64,
     metadata_not_before: Mono,
     metadata_tries: u32,
@@ -145,14 +180,18 @@ impl<E: Env> Consumer<E> {
     /// Has no partitions yet. Connects with the first poll.
     #[must_use]
     pub fn new(env: &E, client: ClientOptions, options: ConsumerOptions) -> Consumer<E> {
+        let cluster = Cluster::new(env, client);
         Consumer {
-            cluster: Cluster::new(env, client),
+            errands: Errands::new(cluster.fork()),
+            cluster,
             options,
             partitions: BTreeMap::new(),
             brokers: Brokers::default(),
             connections: BTreeMap::new(),
-            fetches: FuturesUnordered::new(),
-            chunks: VecDeque::new(),
+            events: FuturesUnordered::new(),
+            is_looking_up: false,
+            turns: Turns::default(),
+            metrics: ConsumerMetrics::default(),
             next_token: 0,
             metadata_not_before: Mono(0),
             metadata_tries: 0,
@@ -165,6 +204,11 @@ impl<E: Env> Consumer<E> {
         &mut self.cluster
     }
 
+    /// The deadline of an operation that starts now.
+    pub(crate) fn deadline(&self) -> Mono {
+        self.cluster.deadline()
+    }
+
     /// The options.
     #[must_use]
     pub fn options(&self) -> &ConsumerOptions {
@@ -174,20 +218,21 @@ impl<E: Env> Consumer<E> {
     /// Replaces the assigned partitions. All of them start from the given positions.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, Start)>) {
         self.partitions.clear();
-        self.chunks.clear();
+        self.turns = Turns::default();
         self.assign_more(partitions);
     }
 
     /// Adds partitions.
     pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, Start)>) {
         for (at, start) in partitions {
-            self.chunks.retain(|chunk| chunk.at != at);
+            self.turns.remove(&at);
             let assigned = Assigned {
                 start,
                 first_returned: None,
                 token: self.token(),
                 paused: false,
-                buffered: false,
+                buffer: Buffer::default(),
+                is_stalled: false,
                 not_before: Mono(0),
                 tries: 0,
                 trouble: None,
@@ -202,7 +247,7 @@ impl<E: Env> Consumer<E> {
     /// Removes a partition.
     pub fn unassign(&mut self, at: &TopicPartition) {
         self.partitions.remove(at);
-        self.chunks.retain(|chunk| chunk.at != *at);
+        self.turns.remove(at);
     }
 
     fn token(&mut self) -> u64 {
@@ -220,7 +265,7 @@ impl<E: Env> Consumer<E> {
             return Err(Error::Invalid(format!("{at} is not assigned")));
         };
         assigned.seek(start, token);
-        self.chunks.retain(|chunk| chunk.at != *at);
+        self.turns.remove(at);
         Ok(())
     }
 
@@ -241,23 +286,48 @@ impl<E: Env> Consumer<E> {
     #[must_use]
     pub fn lag(&self, at: &TopicPartition) -> Option<i64> {
         let (log, (position, _)) = (self.log_state(at)?, self.position(at)?);
-        let end = match self.options.isolation {
-            crate::Isolation::ReadUncommitted => log.high_watermark,
-            crate::Isolation::ReadCommitted => log.last_stable,
-        };
+        let end = log.end(self.options.isolation);
         Some(end.0.saturating_sub(position.0).max(0))
     }
 
-    /// Pauses or resumes a partition. Records that were already fetched are still returned.
+    /// Pauses or resumes a partition. A paused partition returns no records, and is not fetched. The records that were
+    /// already fetched wait until it is resumed.
+    ///
+    /// ```no_run
+    /// use ottla_client::{Env, Result, Subscription, TopicPartition};
+    ///
+    /// /// A member that cannot take more records goes on polling, so that it stays in its group.
+    /// fn pause_all(orders: &mut Subscription<impl Env>, paused: bool) -> Result<()> {
+    ///     let consumer = orders.member().consumer();
+    ///     let owned: Vec<TopicPartition> = consumer.assignment().cloned().collect();
+    ///     owned.iter().try_for_each(|at| consumer.pause(at, paused))
+    /// }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Invalid`] if the partition is not assigned.
     pub fn pause(&mut self, at: &TopicPartition, paused: bool) -> Result<()> {
-        match self.partitions.get_mut(at) {
-            Some(assigned) => assigned.paused = paused,
-            None => return Err(Error::Invalid(format!("{at} is not assigned"))),
+        let Some(assigned) = self.partitions.get_mut(at) else {
+            return Err(Error::Invalid(format!("{at} is not assigned")));
+        };
+        let was_paused = std::mem::replace(&mut assigned.paused, paused);
+        if was_paused != paused && !assigned.buffer.is_empty() {
+            match paused {
+                true => self.turns.remove(at),
+                false => self.turns.add(at),
+            }
         }
         Ok(())
+    }
+
+    /// What the consumer has done so far, and how far it is behind.
+    #[must_use]
+    pub fn metrics(&self) -> ConsumerMetrics {
+        ConsumerMetrics {
+            buffered_bytes: self.partitions.values().map(|it| it.buffer.bytes()).sum(),
+            lag: self.assignment().map(|at| self.lag(at)).sum(),
+            ..self.metrics
+        }
     }
 
     /// The assigned partitions.
@@ -276,9 +346,9 @@ impl<E: Env> Consumer<E> {
     #[must_use]
     pub fn position(&self, at: &TopicPartition) -> Option<(Offset, Option<LeaderEpoch>)> {
         if mutant!("GRP-22")
-            && let Some(chunk) = self.chunks.iter().find(|chunk| chunk.at == *at)
+            && let Some((end, _)) = self.partitions.get(at)?.buffer.end()
         {
-            return Some((chunk.next.0, None));
+            return Some((end, None));
         }
         match self.partitions.get(at)?.start {
             Start::Offset(offset, epoch) => Some((offset, epoch)),
@@ -304,52 +374,96 @@ impl<E: Env> Consumer<E> {
     }
 
     /// Waits up to `wait` for records. Returns none if there are none. If a start position must be
-    /// looked up first, it can take longer than `wait`. Cancel safe: no record is lost.
+    /// looked up first, it can take longer than `wait`. Cancel safe: no record and no request is lost.
     ///
     /// # Errors
     /// Errors that are not temporary: no access to a topic, a position out of range with
     /// [`Reset::Fail`], damaged data. You can continue to poll afterwards.
     pub async fn poll(&mut self, wait: Duration) -> Result<Vec<ConsumerRecord>> {
-        self.poll_until(self.cluster.now().after(wait), false).await
+        self.poll_up_to(self.options.poll_records_max, wait).await
+    }
+
+    pub(crate) async fn poll_up_to(
+        &mut self,
+        records_max: usize,
+        wait: Duration,
+    ) -> Result<Vec<ConsumerRecord>> {
+        let until = self.cluster.now().after(wait);
+        self.poll_until(until, records_max, false).await
     }
 
     /// As [`Consumer::poll`], but also returns after a fetch without records. Such a fetch can
-    /// change positions and [`Consumer::log_state`].
+    /// change positions and [`Consumer::log_state`]. It does not fetch ahead.
     ///
     /// # Errors
     /// As [`Consumer::poll`].
     pub async fn poll_once(&mut self, wait: Duration) -> Result<Vec<ConsumerRecord>> {
-        self.poll_until(self.cluster.now().after(wait), true).await
+        let until = self.cluster.now().after(wait);
+        self.poll_until(until, self.options.poll_records_max, true)
+            .await
     }
 
-    async fn poll_until(&mut self, until: Mono, is_once: bool) -> Result<Vec<ConsumerRecord>> {
+    async fn poll_until(
+        &mut self,
+        until: Mono,
+        records_max: usize,
+        is_once: bool,
+    ) -> Result<Vec<ConsumerRecord>> {
+        let mut awaited = None;
         loop {
-            let records = self.hand_out();
-            if !records.is_empty() {
+            let mut is_over = false;
+            while let Some(event) = awaited
+                .take()
+                .or_else(|| self.events.next().now_or_never()?)
+            {
+                match event {
+                    Event::Connected(id, partitions, result) => {
+                        self.on_connected(id, &partitions, result)?
+                    }
+                    Event::Fetched(fetched) => {
+                        self.on_fetched(fetched)?;
+                        is_over |= is_once;
+                    }
+                    Event::Found(found) => {
+                        is_over |= !self.on_found(found)? && self.cluster.now() >= until
+                    }
+                }
+            }
+            // A pause that ends during the next steps must still get its timer.
+            let (began, has_records) = (self.cluster.now(), !self.turns.is_empty());
+            if !(is_over || (is_once && has_records)) {
+                let under_way = self.events.len();
+                self.look_up();
+                self.start_fetches()?;
+                if has_records && self.events.len() > under_way {
+                    // The task that sends the request may need this thread.
+                    self.cluster.env().spawner().yield_now().await;
+                }
+            }
+            let records = self.hand_out(records_max)?;
+            if is_over || !records.is_empty() {
                 return Ok(records);
             }
-            // A pause that ends during the next two steps must still get its timer.
-            let began = self.cluster.now();
-            self.look_up(until).await?;
-            self.start_fetches(until).await?;
-            let wake = self.wake(began, until);
-            let sleep = self.cluster.env().clock().sleep_until(wake);
+            if has_records {
+                continue;
+            }
+            let until = match self.is_looking_up {
+                true => until.max(self.cluster.deadline()),
+                false => until,
+            };
+            let sleep = self
+                .cluster
+                .env()
+                .clock()
+                .sleep_until(self.wake(began, until));
             let event = async {
-                match self.fetches.next().await {
+                match self.events.next().await {
                     Some(event) => event,
                     None => std::future::pending().await,
                 }
             };
             match race(event, sleep).await {
-                Either::First(Event::Fetched(fetched)) => {
-                    self.on_fetched(fetched)?;
-                    if is_once {
-                        return Ok(self.hand_out());
-                    }
-                }
-                Either::First(Event::Connected(id, partitions, result)) => {
-                    self.on_connected(id, &partitions, result)?
-                }
+                Either::First(event) => awaited = Some(event),
                 Either::Second(()) if self.cluster.now() >= until => return Ok(Vec::new()),
                 Either::Second(()) => {}
             }
@@ -365,101 +479,13 @@ impl<E: Env> Consumer<E> {
         next.map_or(until, |at| at.min(until))
     }
 
-    fn hand_out(&mut self) -> Vec<ConsumerRecord> {
-        let mut records = Vec::new();
-        while let Some(chunk) = self.chunks.front_mut() {
-            let assigned = self.partitions.get_mut(&chunk.at);
-            let Some(assigned) = assigned.filter(|a| a.token == chunk.token) else {
-                self.chunks.pop_front();
-                continue;
-            };
-            while records.len() < self.options.poll_records_max {
-                let Some(record) = chunk.records.next() else {
-                    break;
-                };
-                let epoch = (record.leader_epoch.0 >= 0).then_some(record.leader_epoch);
-                assigned.start = Start::Offset(record.offset.plus(1), epoch);
-                assigned.first_returned.get_or_insert(record.offset);
-                records.push(record);
-            }
-            if !chunk.records.as_slice().is_empty() {
-                break;
-            }
-            let (offset, epoch) = chunk.next;
-            assigned.start = Start::Offset(offset, (epoch.0 >= 0).then_some(epoch));
-            assigned.buffered = false;
-            self.chunks.pop_front();
-        }
-        records
-    }
-
-    /// Looks up start positions that are not offsets.
-    async fn look_up(&mut self, until: Mono) -> Result<()> {
-        // A second request is needed if all records are older than a timestamp.
-        while self.look_up_once(until).await? {}
-        Ok(())
-    }
-
-    /// Returns whether there was something to look up. Failed look-ups are tried again later.
-    async fn look_up_once(&mut self, until: Mono) -> Result<bool> {
-        let now = self.cluster.now();
-        let mut places = BTreeMap::new();
-        for (at, assigned) in &self.partitions {
-            if let Start::Place(place) = assigned.start
-                && assigned.not_before <= now
-            {
-                places.insert(at.clone(), place);
-            }
-        }
-        if places.is_empty() {
-            return Ok(false);
-        }
-        let least = now.after(self.cluster.options().request_timeout);
-        let deadline = until.max(least).min(self.cluster.deadline());
-        let isolation = self.options.isolation;
-        // Do not wait for failed look-ups, because other partitions can have records.
-        let (cluster, repeat) = (&mut self.cluster, Repeat::Never);
-        let found = cluster
-            .find_offsets(places, isolation, repeat, deadline)
-            .await;
-        let mut failed = None;
-        for (at, result) in found {
-            match result {
-                Ok(found) => {
-                    let start = match found.offset {
-                        // The response contains the epoch of this record, not of the one before it.
-                        Some(offset) => Start::Offset(offset, None),
-                        // All records are older than the timestamp, so start at the end.
-                        None => Start::Place(OffsetSpec::Latest),
-                    };
-                    let token = self.token();
-                    let Some(assigned) = self.partitions.get_mut(&at) else {
-                        continue;
-                    };
-                    if assigned.start == start {
-                        // The end was not found either. Wait before the next try.
-                        self.hold_back(&at, None);
-                    } else {
-                        assigned.seek(start, token);
-                    }
-                }
-                Err(error) => {
-                    self.hold_back(&at, Some(&error));
-                    if !error.is_retriable() {
-                        failed = Some(error);
-                    }
-                }
-            }
-        }
-        failed.map_or(Ok(true), Err)
-    }
-
     /// Waits before the next try with this partition. `error` is `None` if the caller gets the
     /// error.
     fn hold_back(&mut self, at: &TopicPartition, error: Option<&Error>) {
         let now = self.cluster.now();
         if let Some(assigned) = self.partitions.get_mut(at) {
             let pause = self.cluster.pause_ms(assigned.tries);
+            self.metrics.errors += 1;
             assigned.tries += 1;
             assigned.not_before = now.after_ms(pause);
             assigned.trouble = error.cloned();
@@ -481,17 +507,35 @@ impl Assigned {
         })
     }
 
+    /// Where the next fetch starts.
+    fn fetch_position(&self) -> Option<Position> {
+        match self.start {
+            Start::Offset(offset, epoch) => Some(self.buffer.end().unwrap_or((offset, epoch))),
+            Start::Place(_) => None,
+        }
+    }
+
+    /// Whether the last response has shown records behind the fetch position, or there was none yet.
+    fn has_more(&self, isolation: Isolation) -> bool {
+        match self.log.zip(self.fetch_position()) {
+            Some((log, (position, _))) => position < log.end(isolation),
+            None => self.fetched_at.is_none(),
+        }
+    }
+
     /// After a change of the leader, two brokers can answer for one position. Only the first counts.
     fn waits_for(&self, asked: Asked) -> bool {
-        let is_there =
-            matches!(self.start, Start::Offset(position, _) if position == asked.position);
-        self.token == asked.token && is_there && !self.buffered
+        self.token == asked.token
+            && self
+                .fetch_position()
+                .is_some_and(|it| it.0 == asked.position)
     }
 
     fn seek(&mut self, start: Start, token: u64) {
         self.start = start;
         self.token = token;
-        self.buffered = false;
+        self.buffer = Buffer::default();
+        self.is_stalled = false;
         self.not_before = Mono(0);
         self.tries = 0;
     }

@@ -58,6 +58,10 @@ pub struct ConsumerOptions {
     pub fetch_bytes_max: i32,
     /// The largest size per partition in a response. A single batch can exceed it. Default: 1 MiB.
     pub partition_bytes_max: i32,
+    /// The consumer fetches ahead while it holds fewer bytes than this, not counting paused partitions. The partitions
+    /// get equal shares. One response of each broker can exceed it. With 0, it fetches only when it has returned all
+    /// records. Default: 32 MiB.
+    pub fetch_ahead_bytes: usize,
     /// The largest number of records that a poll returns. Default: 500.
     pub poll_records_max: usize,
     /// The largest size of a batch after decompression. Default: 128 MiB.
@@ -80,6 +84,7 @@ impl Default for ConsumerOptions {
             fetch_bytes_min: 1,
             fetch_bytes_max: 50 * 1024 * 1024,
             partition_bytes_max: 1024 * 1024,
+            fetch_ahead_bytes: 32 * 1024 * 1024,
             poll_records_max: 500,
             decompressed_bytes_max: 128 * 1024 * 1024,
             sessions: true,

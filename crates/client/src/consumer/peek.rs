@@ -102,6 +102,7 @@ fn peeked(
     let mut batches = Vec::new();
     let bytes = data.records.map(Records::into_bytes).unwrap_or_default();
     let next = visit(bytes, reading, |batch| {
+        batch.verify_crc()?;
         batches.push(batch);
         Ok(())
     });

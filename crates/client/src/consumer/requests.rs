@@ -1,44 +1,60 @@
-//! Finds the brokers of the assigned partitions, and sends fetches to them.
+//! Decides which partitions to fetch, and sends the fetches to their brokers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use env::Env;
 use protocol::fetch_request::FetchPartition;
 use protocol::{FetchRequest, Str};
-use types::{Mono, Uuid};
+use types::Uuid;
 
 use super::session::Wanted;
-use super::{Asked, Consumer, Event, Fetched, Start};
-use crate::cluster::{QUIET_TRIES, Topics};
+use super::{Asked, Consumer, Event, Fetched};
+use crate::errands::Errand;
 use crate::metadata::ByBroker;
 use crate::{Connection, Error, Result, TopicPartition};
 
 impl<E: Env> Consumer<E> {
     /// Sends a fetch to each broker that has none in flight, if a partition needs one.
-    pub(super) async fn start_fetches(&mut self, until: Mono) -> Result<()> {
-        self.find_leaders(until).await?;
-        let now = self.cluster.now();
+    pub(super) fn start_fetches(&mut self) -> Result<()> {
+        let (now, budget) = (self.cluster.now(), self.options.fetch_ahead_bytes);
+        let active = || self.partitions.iter().filter(|(_, it)| !it.paused);
+        if active().map(|(_, it)| it.buffer.bytes()).sum::<usize>() >= budget.max(1) {
+            return Ok(());
+        }
+        let share = (budget / self.partitions.len().max(1)).max(1);
         let mut wanted = ByBroker::default();
-        for (at, assigned) in &self.partitions {
-            let idle = assigned.paused || assigned.buffered || assigned.not_before > now;
-            if idle || matches!(assigned.start, Start::Place(_)) {
+        for (at, assigned) in active() {
+            let is_full = assigned.is_stalled || assigned.buffer.bytes() >= share;
+            if is_full || assigned.not_before > now || assigned.fetch_position().is_none() {
                 continue;
             }
-            if let Some(id) = assigned.source(at, self.cluster.metadata(), now) {
+            let source = assigned.source(at, self.cluster.metadata(), now);
+            if let Some(id) = source.filter(|id| !self.brokers.of(*id).in_flight) {
                 wanted.add(id, at);
             }
         }
         for (id, partitions) in wanted.into_vec() {
-            let broker = self.brokers.of(id);
-            if broker.in_flight || broker.not_before > now {
+            let (broker, mut wait) = (self.brokers.of(id), self.options.fetch_wait);
+            if broker.not_before > now {
                 continue;
+            }
+            // A broker that held a fetch ahead would delay the next one, which a seek or an empty buffer soon needs.
+            // So the consumer does the waiting itself, unless it knows of more records.
+            if !self.turns.is_empty() {
+                let is_due = broker.answered_at.is_none_or(|at| at.after(wait) <= now);
+                let has_more = |at| self.partitions[at].has_more(self.options.isolation);
+                if !is_due && !partitions.iter().any(has_more) {
+                    continue;
+                }
+                wait = Duration::ZERO;
             }
             let open = self.connections.get(&id).filter(|open| !open.is_closed());
             let Some(connection) = open.cloned() else {
                 self.connect(id, partitions);
                 continue;
             };
-            if let Err(error) = self.start_fetch(id, &connection, &partitions) {
+            if let Err(error) = self.start_fetch(id, &connection, &partitions, wait) {
                 self.broker_failed(id, &partitions, error)?;
             }
         }
@@ -53,10 +69,11 @@ impl<E: Env> Consumer<E> {
         self.brokers.of(id).in_flight = true;
         let (env, options) = (self.cluster.env().clone(), self.cluster.options().clone());
         let deadline = self.cluster.deadline();
-        self.fetches.push(Box::pin(async move {
-            let connect = Connection::connect(&env, &options, &node.host, node.port, deadline);
-            Event::Connected(id, partitions, connect.await)
-        }));
+        let connection = Errand::spawn(self.cluster.env(), "consumer connects", async move {
+            Connection::connect(&env, &options, &node.host, node.port, deadline).await
+        });
+        let connected = async move { Event::Connected(id, partitions, connection.await) };
+        self.events.push(Box::pin(connected));
     }
 
     pub(super) fn on_connected(
@@ -83,6 +100,7 @@ impl<E: Env> Consumer<E> {
         error: Error,
     ) -> Result<()> {
         tracing::debug!(id, %error, "cannot fetch");
+        self.metrics.errors += 1;
         let now = self.cluster.now();
         if let Some(broker) = self.brokers.0.get_mut(&id) {
             broker.session.lost();
@@ -104,70 +122,12 @@ impl<E: Env> Consumer<E> {
         }
     }
 
-    /// Updates the metadata if a leader is unknown or the metadata are too old.
-    async fn find_leaders(&mut self, until: Mono) -> Result<()> {
-        let now = self.cluster.now();
-        if now < self.metadata_not_before {
-            return Ok(());
-        }
-        let metadata = self.cluster.metadata();
-        let age_max = self.cluster.options().metadata_max_age;
-        let old = metadata.updated().is_none_or(|at| now.since(at) > age_max);
-        let unknown = |at: &&TopicPartition| old || metadata.leader(at).is_err();
-        let mut topics: Vec<Str> = self
-            .partitions
-            .keys()
-            .filter(unknown)
-            .map(|at| at.topic.clone())
-            .collect();
-        topics.dedup();
-        if topics.is_empty() {
-            return Ok(());
-        }
-        let least = now.after(self.cluster.options().connect_timeout);
-        let deadline = until.max(least);
-        let result = self.cluster.refresh(Topics::Named(&topics), deadline).await;
-        // If metadata are needed again, this broker may have given old ones.
-        self.cluster.change_broker();
-        let pause = self.cluster.pause_ms(self.metadata_tries);
-        self.metadata_not_before = self.cluster.now().after_ms(pause);
-        self.metadata_tries += 1;
-        for (at, assigned) in &mut self.partitions {
-            if let Err(error) = self.cluster.metadata().leader(at) {
-                assigned.trouble = Some(result.clone().err().unwrap_or(error));
-            }
-        }
-        match result {
-            Ok(()) => self.unanswered = 0,
-            Err(error) if error.is_retriable() => {
-                self.unanswered += 1;
-                if self.unanswered == QUIET_TRIES {
-                    tracing::warn!(%error, "no broker answers; trying again");
-                }
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        }
-        let metadata = self.cluster.metadata();
-        let missing = topics.iter().find_map(|topic| {
-            let code = metadata.topic_error(topic)?;
-            (!code.is_retriable()).then(|| {
-                let text = format!("{}: {}", topic.as_str(), code.message());
-                Error::server_with(code, Some(&text))
-            })
-        });
-        let known = |at: &TopicPartition| metadata.leader(at).is_ok();
-        if self.partitions.keys().all(known) {
-            self.metadata_tries = 0;
-        }
-        missing.map_or(Ok(()), Err)
-    }
-
     fn start_fetch(
         &mut self,
         id: i32,
         connection: &Connection<E>,
         partitions: &[TopicPartition],
+        wait: Duration,
     ) -> Result<()> {
         let metadata = self.cluster.metadata();
         let id_of = |at: &TopicPartition| metadata.topic(&at.topic).map_or(Uuid::ZERO, |t| t.id);
@@ -180,7 +140,7 @@ impl<E: Env> Consumer<E> {
             let Some(assigned) = self.partitions.get(at) else {
                 continue;
             };
-            let Start::Offset(position, last_epoch) = assigned.start else {
+            let Some((position, last_epoch)) = assigned.fetch_position() else {
                 continue;
             };
             let (leader_id, leader_epoch) = metadata.leader(at)?;
@@ -219,7 +179,7 @@ impl<E: Env> Consumer<E> {
         let broker = self.brokers.of(id);
         let session = broker.session.next_request(wanted, sessions);
         let request = FetchRequest {
-            max_wait_ms: i32::try_from(self.options.fetch_wait.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: self.options.fetch_bytes_min,
             max_bytes: self.options.fetch_bytes_max,
             isolation_level: self.options.isolation as i8,
@@ -232,9 +192,9 @@ impl<E: Env> Consumer<E> {
         };
         let pending = connection.send(&request, version)?;
         broker.in_flight = true;
-        let allowed = self.cluster.options().request_timeout + self.options.fetch_wait;
+        let allowed = self.cluster.options().request_timeout + wait;
         let deadline = self.cluster.now().after(allowed);
-        self.fetches.push(Box::pin(async move {
+        self.events.push(Box::pin(async move {
             Event::Fetched(Fetched {
                 broker: id,
                 asked,

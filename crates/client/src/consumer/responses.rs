@@ -1,12 +1,14 @@
 //! What a fetch response means for each partition.
 
+use std::time::Duration;
+
 use env::Env;
 use protocol::Records;
 use protocol::fetch_response::PartitionData;
 use types::{ErrorCode, Offset, mutant, sometimes};
 
-use super::decode::{Reading, decode};
-use super::{Asked, Chunk, Consumer, Fetched, LogState, Reset, Start};
+use super::decode::{Reading, position, visit};
+use super::{Asked, Consumer, Fetched, LogState, Reset, Start};
 use crate::{Error, Isolation, Result, TopicPartition};
 
 impl<E: Env> Consumer<E> {
@@ -41,6 +43,16 @@ impl<E: Env> Consumer<E> {
         }
         broker.tries = 0;
         let now = self.cluster.now();
+        let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+        let bytes: usize = partitions
+            .flat_map(|it| &it.records)
+            .map(Records::len)
+            .sum();
+        broker.answered_at = Some(now);
+        self.metrics.fetches += 1;
+        self.metrics.fetched_bytes += bytes as u64;
+        self.metrics.throttle_time +=
+            Duration::from_millis(response.throttle_time_ms.max(0) as u64);
         for at in asked.keys() {
             if let Some(assigned) = self.partitions.get_mut(at) {
                 assigned.fetched_at = Some(now);
@@ -99,6 +111,12 @@ impl<E: Env> Consumer<E> {
         let mut code = ErrorCode(data.error_code);
         let refuses_position =
             code == ErrorCode::OFFSET_OUT_OF_RANGE || data.diverging_epoch.end_offset >= 0;
+        let is_final = refuses_position || !(code.is_none() || code.is_retriable());
+        if is_final && !assigned.buffer.is_empty() {
+            // The buffered records come before a reset or an error.
+            assigned.is_stalled = true;
+            return Ok(());
+        }
         if refuses_position && asked.is_leader_outdated && !mutant!("OWN-7a62e") {
             sometimes!(Rare: "a consumer doubts out of range of an old leader");
             // Its log lacks what its successor has committed. A reset would repeat or skip records.
@@ -170,8 +188,13 @@ impl<E: Env> Consumer<E> {
         }
         assigned.tries = 0;
         assigned.trouble = None;
+        let log_start = Offset(data.log_start_offset);
         assigned.log = Some(LogState {
-            log_start: Offset(data.log_start_offset),
+            // Buffered records are not missing, even if the log has dropped them since.
+            log_start: match assigned.start {
+                Start::Offset(position, _) => log_start.min(position),
+                Start::Place(_) => log_start,
+            },
             high_watermark: Offset(data.high_watermark),
             last_stable: Offset(data.last_stable_offset),
         });
@@ -186,43 +209,39 @@ impl<E: Env> Consumer<E> {
             position: asked.position,
             aborted: committed.then_some(&aborted),
             check_crc: self.options.check_crc,
-            decompressed_bytes_max: self.options.decompressed_bytes_max,
+            decompressed_bytes_max: 0,
         };
-        let decoded = decode(bytes, reading).map_err(|error| {
-            Error::protocol(
-                "the leader",
-                format!("{at} at offset {}: {error}", asked.position),
-            )
+        let mut batches = Vec::new();
+        let end = visit(bytes, reading, |batch| {
+            batches.push(batch);
+            Ok(())
         });
-        let decoded = match decoded {
-            Ok(decoded) => decoded,
-            Err(error) => {
-                self.hold_back(at, None);
-                return Err(error);
+        let damage = match end {
+            Ok(Some((end, epoch))) => {
+                let (end, was_empty) = (position(end, epoch), assigned.buffer.is_empty());
+                if was_empty && batches.is_empty() {
+                    sometimes!(Common: "a consumer gets only markers and aborted records");
+                    assigned.start = Start::Offset(end.0, end.1);
+                    return Ok(());
+                }
+                assigned.buffer.extend(batches, end);
+                if was_empty && !assigned.paused {
+                    self.turns.add(at);
+                }
+                return Ok(());
             }
-        };
-        let Some(next) = decoded.next else {
-            self.hold_back(at, None);
-            let text = format!(
+            _ if !assigned.buffer.is_empty() => {
+                assigned.is_stalled = true;
+                return Ok(());
+            }
+            Ok(None) => format!(
                 "{at}: the response has no complete batch for offset {}",
                 asked.position
-            );
-            return Err(Error::protocol("the leader", text));
+            ),
+            Err(error) => format!("{at} at offset {}: {error}", asked.position),
         };
-        if decoded.records.is_empty() {
-            sometimes!(Common: "a consumer gets only markers and aborted records");
-            let epoch = (next.1.0 >= 0).then_some(next.1);
-            assigned.start = Start::Offset(next.0, epoch);
-            return Ok(());
-        }
-        assigned.buffered = true;
-        self.chunks.push_back(Chunk {
-            at: at.clone(),
-            token: asked.token,
-            records: decoded.records.into_iter(),
-            next,
-        });
-        Ok(())
+        self.hold_back(at, None);
+        Err(Error::protocol("the leader", damage))
     }
 
     fn out_of_range(&mut self, at: &TopicPartition, position: Offset) -> Result<()> {

@@ -13,7 +13,9 @@ use bytes::Bytes;
 use env::{Clock, Either, Env, race};
 use protocol::join_group_request::JoinGroupRequestProtocol;
 use protocol::sync_group_request::SyncGroupRequestAssignment;
-use protocol::{JoinGroupRequest, JoinGroupResponse, Str, SyncGroupRequest, SyncGroupResponse};
+use protocol::{
+    JoinGroupRequest, JoinGroupResponse, MetadataResponse, Str, SyncGroupRequest, SyncGroupResponse,
+};
 use types::{ErrorCode, Mono, mutant};
 
 use super::assignor::Member;
@@ -21,10 +23,13 @@ use super::heartbeat::{self, Beat, Heartbeat};
 use super::protocol_data::{
     PROTOCOL_TYPE, decode_assignment, decode_member, encode_assignment, encode_subscription,
 };
-use super::{Assignor, GroupConsumer, Phase, Polled};
+use super::steps::Coordinator;
+use super::{Assignor, GroupConsumer, GroupMetadata, Phase, Polled};
+use crate::any_env::AnyEnv;
 use crate::cluster::{CoordinatorKind, Lane, Topics};
+use crate::errands::{Errand, Errands};
 use crate::metadata::Metadata;
-use crate::{Error, Result, TopicPartition};
+use crate::{Connection, Error, Result, TopicPartition};
 
 /// How long a member that leaves waits for its member id.
 const MEMBER_ID_WAIT_MS: i64 = 1_000;
@@ -119,7 +124,7 @@ impl<E: Env> GroupConsumer<E> {
             _ => {
                 // After a temporary error, the task looks for the coordinator itself.
                 self.classic.heartbeat.take_if(|_| !error.is_retriable());
-                self.retry_later(Err(error))
+                self.retry_later(error)
             }
         }
     }
@@ -151,7 +156,7 @@ impl<E: Env> GroupConsumer<E> {
         encode_subscription(&self.interest.topics, &self.owned(), generation)
     }
 
-    pub(super) async fn join_classic(&mut self) -> Result<()> {
+    pub(super) fn join_classic(&mut self, connection: &Connection<AnyEnv>) -> Result<()> {
         if self
             .interest
             .pattern
@@ -161,13 +166,7 @@ impl<E: Env> GroupConsumer<E> {
             let text = "a pattern needs the consumer protocol (Kafka 4.0); name the topics instead";
             return Err(Error::Invalid(text.to_owned()));
         }
-        let deadline = self.consumer.cluster().deadline();
         let group = self.options.group_id.clone();
-        let kind = CoordinatorKind::Group;
-        let cluster = self.consumer.cluster();
-        let connection = cluster
-            .coordinator(kind, &group, Lane::Group, deadline)
-            .await?;
         let metadata = self.subscription_data()?;
         self.classic.offered = self.interest.topics.clone();
         tracing::debug!(group = group.as_str(), member = self.member_id.as_str(), owned = ?self.owned(),
@@ -216,7 +215,7 @@ impl<E: Env> GroupConsumer<E> {
         self.now().after(wait + request_timeout)
     }
 
-    pub(super) async fn on_joined(&mut self, result: Result<JoinGroupResponse>) -> Result<()> {
+    pub(super) fn on_joined(&mut self, result: Result<JoinGroupResponse>) -> Result<()> {
         let response = result?;
         let code = ErrorCode(response.error_code);
         match code {
@@ -250,21 +249,15 @@ impl<E: Env> GroupConsumer<E> {
         self.classic.generation = response.generation_id;
         self.classic.rejoin = self.classic.offered != self.interest.topics;
         self.classic.led = None;
-        let leads = response.leader == response.member_id;
-        let assignments = if leads && !response.skip_assignment {
-            self.lead(&response).await?
-        } else {
-            Vec::new()
-        };
-        self.sync(response.protocol_name.map(|n| n.detached()), assignments)
-            .await
+        if response.leader == response.member_id && !response.skip_assignment {
+            return self.lead(&response);
+        }
+        self.sync(response.protocol_name.map(|it| it.detached()), Vec::new());
+        Ok(())
     }
 
     /// As the leader, assigns partitions to all members.
-    async fn lead(
-        &mut self,
-        response: &JoinGroupResponse,
-    ) -> Result<Vec<SyncGroupRequestAssignment>> {
+    fn lead(&mut self, response: &JoinGroupResponse) -> Result<()> {
         let name = response.protocol_name.as_deref().unwrap_or_default();
         let assignor = Assignor::from_name(name).ok_or_else(|| {
             Error::protocol(
@@ -279,13 +272,24 @@ impl<E: Env> GroupConsumer<E> {
             members.push(decoded.map_err(|e| Error::decode("a member of the group", e))?);
         }
         let topics = subscribed_topics(&members);
-        let cluster = self.consumer.cluster();
-        let deadline = cluster.deadline();
-        cluster
-            .refresh_until(Topics::Named(&topics), deadline)
-            .await?;
-        let counts = count_partitions(self.consumer.cluster().metadata(), &topics);
-        let shares = assignor.assign(&members, &counts);
+        let errand = describe_until(&self.errands, topics.clone());
+        self.ask(errand, move |member, response| {
+            member.consumer.cluster().apply(&response?, false)?;
+            let assignments = member.assign(assignor, &members, &topics)?;
+            member.sync(Some(Str::from_static(assignor.name())), assignments);
+            Ok(())
+        });
+        Ok(())
+    }
+
+    fn assign(
+        &mut self,
+        assignor: Assignor,
+        members: &[Member],
+        topics: &[Str],
+    ) -> Result<Vec<SyncGroupRequestAssignment>> {
+        let counts = count_partitions(self.consumer.cluster().metadata(), topics);
+        let shares = assignor.assign(members, &counts);
         self.classic.led = Some(counts);
         let max_age = self.consumer.cluster().options().metadata_max_age;
         self.classic.next_topics_check = self.now().after(max_age);
@@ -299,18 +303,18 @@ impl<E: Env> GroupConsumer<E> {
         Ok(assignments)
     }
 
-    async fn sync(
+    fn sync(&mut self, protocol_name: Option<Str>, assignments: Vec<SyncGroupRequestAssignment>) {
+        self.with_coordinator(|member, it| {
+            member.send_sync(&it.connection, protocol_name, assignments)
+        });
+    }
+
+    fn send_sync(
         &mut self,
+        connection: &Connection<AnyEnv>,
         protocol_name: Option<Str>,
         assignments: Vec<SyncGroupRequestAssignment>,
     ) -> Result<()> {
-        let deadline = self.consumer.cluster().deadline();
-        let group = self.options.group_id.clone();
-        let kind = CoordinatorKind::Group;
-        let cluster = self.consumer.cluster();
-        let connection = cluster
-            .coordinator(kind, &group, Lane::Group, deadline)
-            .await?;
         let version_min = if self.options.instance_id.is_some() {
             3
         } else {
@@ -318,7 +322,7 @@ impl<E: Env> GroupConsumer<E> {
         };
         let version = connection.version::<SyncGroupRequest>(version_min, i16::MAX)?;
         let request = SyncGroupRequest {
-            group_id: group,
+            group_id: self.options.group_id.clone(),
             generation_id: self.classic.generation,
             member_id: self.member_id.clone(),
             group_instance_id: self.options.instance_id.clone(),
@@ -385,46 +389,43 @@ impl<E: Env> GroupConsumer<E> {
         Ok(())
     }
 
-    pub(super) async fn start_heartbeat(&mut self) -> Result<()> {
-        let group = self.options.group_id.clone();
-        let kind = CoordinatorKind::Group;
-        let cluster = self.consumer.cluster();
-        let deadline = cluster.deadline();
+    pub(super) fn start_heartbeat(&mut self, coordinator: Coordinator) -> Result<()> {
+        let Coordinator {
+            connection,
+            cluster,
+        } = coordinator;
         let timeout = cluster.options().request_timeout;
-        let connection = cluster
-            .coordinator(kind, &group, Lane::Group, deadline)
-            .await?;
         let beat = Beat {
             interval: self.options.heartbeat_interval,
             timeout: timeout.min(self.options.session_timeout),
             last_poll: self.last_poll.clone(),
             poll_max: self.options.rebalance_timeout,
         };
-        let (member, cluster) = (self.metadata(), self.consumer.cluster().fork());
-        self.classic.heartbeat = Some(Heartbeat::start(
-            cluster,
-            connection.for_task(),
-            member,
-            beat,
-        ));
+        self.classic.heartbeat = Some(Heartbeat::start(cluster, connection, self.metadata(), beat));
         Ok(())
     }
 
-    /// As the leader, starts a rebalance if a topic was created, deleted or got more partitions.
-    pub(super) async fn check_topics(&mut self) {
-        let Some(led) = &self.classic.led else { return };
-        if self.now() < self.classic.next_topics_check {
-            return;
-        }
+    /// As the leader, starts a rebalance if a topic was created, deleted or got more partitions. Returns false if it is
+    /// not time to check that.
+    pub(super) fn check_topics(&mut self) -> bool {
+        let is_due = self.now() >= self.classic.next_topics_check;
+        let Some(led) = self.classic.led.as_ref().filter(|_| is_due) else {
+            return false;
+        };
         let topics: Vec<Str> = led.keys().cloned().collect();
-        let cluster = self.consumer.cluster();
-        let (deadline, max_age) = (cluster.deadline(), cluster.options().metadata_max_age);
-        let refreshed = cluster.refresh(Topics::Named(&topics), deadline).await;
-        self.classic.next_topics_check = self.now().after(max_age);
-        if refreshed.is_ok() {
-            let counts = count_partitions(self.consumer.cluster().metadata(), &topics);
-            self.classic.rejoin |= self.classic.led.as_ref() != Some(&counts);
-        }
+        let errand = self.errands.describe(Some(topics.clone()), self.deadline());
+        self.ask(errand, move |member, response| {
+            let cluster = member.consumer.cluster();
+            // Each poll must get past this check, however small the age is.
+            let next = cluster.now().after(cluster.options().metadata_max_age);
+            member.classic.next_topics_check = next.after_ms(1);
+            if response.and_then(|it| cluster.apply(&it, false)).is_ok() {
+                let counts = count_partitions(cluster.metadata(), &topics);
+                member.classic.rejoin |= member.classic.led.as_ref() != Some(&counts);
+            }
+            Ok(())
+        });
+        true
     }
 
     /// A static member does not leave, so that it can return without a rebalance.
@@ -440,24 +441,43 @@ impl<E: Env> GroupConsumer<E> {
             }
         }
         if self.options.instance_id.is_none() && !self.member_id.is_empty() {
-            let member = self.metadata();
-            let (kind, group) = (CoordinatorKind::Group, member.group.clone());
-            let cluster = self.consumer.cluster();
+            leave(&self.errands, self.metadata()).await?;
+        }
+        Ok(())
+    }
+}
+
+fn describe_until(errands: &Errands, topics: Vec<Str>) -> Errand<MetadataResponse> {
+    errands.start(|cluster| {
+        Box::pin(async move {
             let deadline = cluster.deadline();
+            cluster
+                .describe_until(Topics::Named(&topics), deadline)
+                .await
+        })
+    })
+}
+
+fn leave(errands: &Errands, member: GroupMetadata) -> Errand<()> {
+    errands.start(|cluster| {
+        Box::pin(async move {
+            let (kind, deadline) = (CoordinatorKind::Group, cluster.deadline());
             let connection = cluster
-                .coordinator(kind, &group, Lane::Main, deadline)
+                .coordinator(kind, &member.group, Lane::Main, deadline)
                 .await?;
             let reason = "the consumer is being closed";
             match heartbeat::leave(&connection, &member, reason, deadline).await {
                 // The coordinator has not admitted the member, or has removed it.
                 Err(error)
                     if member.generation < 0
-                        && error.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID) => {}
-                left => left?,
+                        && error.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID) =>
+                {
+                    Ok(())
+                }
+                left => left,
             }
-        }
-        Ok(())
-    }
+        })
+    })
 }
 
 #[cfg(test)]
@@ -509,7 +529,7 @@ mod tests {
             peer: "broker".to_owned(),
             sent: true,
         };
-        member.retry_later(Err(lost)).unwrap();
+        member.retry_later(lost).unwrap();
         assert_eq!((member.generation(), member.owned_generation()), (3, 3));
     }
 

@@ -5,7 +5,7 @@
 //! partitions no longer belong to it. This is the same for both [protocols](GroupProtocol).
 //!
 //! A poll does not wait for other members. Only requests for offsets, metadata and coordinators can
-//! make a poll longer than requested.
+//! make a poll longer than requested. They go on if the poll is cancelled, and the next poll takes their results.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -15,16 +15,23 @@ use env::{Clock, Either, Env, race};
 use protocol::{JoinGroupResponse, Str, SyncGroupResponse};
 use types::{ErrorCode, Mono};
 
+use crate::errands::{Errand, Errands};
+use crate::metrics::GroupMetrics;
+use crate::options::within;
+use crate::producer::AbortSignal;
 use crate::{
     ClientOptions, Consumer, ConsumerOptions, ConsumerRecord, CoordinatorKind, Error, Result,
     TopicPartition,
 };
 
 pub mod admin;
+mod commits;
 mod offsets;
 mod options;
 mod positions;
+mod progress;
 pub mod share_admin;
+mod steps;
 pub mod streams;
 mod subscription;
 
@@ -42,12 +49,15 @@ mod protocol_data;
 pub use assignor::Assignor;
 pub use offsets::{CommittedOffset, GroupMetadata};
 pub use options::{GroupOptions, GroupProtocol};
+pub use progress::Progress;
 pub use subscription::{Batch, RebalanceListener, Subscription};
 
 use classic::Classic;
 use heartbeat::Heartbeat;
 use last_poll::LastPoll;
+use positions::Tracked;
 use session::{Interest, Session};
+use steps::Step;
 
 /// The result of a poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +74,9 @@ pub enum Polled {
 
 /// The number of tries before a warning: about five seconds. A new coordinator has to load first.
 const QUIET_TRIES: u32 = 9;
+
+/// For so long after a poll, a stream takes buffered records without another one.
+const FRESH_MS: i64 = 1;
 
 type Answer<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
@@ -89,6 +102,11 @@ pub struct GroupConsumer<E: Env> {
     env: E,
     options: GroupOptions,
     consumer: Consumer<E>,
+    errands: Errands,
+    step: Option<Step<E>>,
+    /// A commit whose caller was cancelled since the last poll.
+    commit: Option<(commits::Offsets, Errand<()>)>,
+    progress: Option<Tracked>,
     interest: Interest,
     phase: Phase,
     classic: Classic,
@@ -101,7 +119,17 @@ pub struct GroupConsumer<E: Env> {
     starting: BTreeSet<TopicPartition>,
     /// No records are returned until the positions are the committed offsets again.
     is_rewinding: bool,
+    /// Tells one wish to rewind from the next.
+    rewinds: u64,
+    aborts: AbortSignal,
+    /// How many polls have returned records since the last commit of a [`Batch`], or the last rewind.
+    open_batches: u64,
     events: VecDeque<Polled>,
+    /// Whether the automatic commit before the first event has been started.
+    is_event_committed: bool,
+    /// When the last poll returned records.
+    returned_at: Option<Mono>,
+    metrics: GroupMetrics,
     not_before: Mono,
     tries: u32,
     /// The error of the last try.
@@ -132,10 +160,15 @@ impl<E: Env> GroupConsumer<E> {
         if options.heartbeat_interval >= options.session_timeout {
             return invalid("heartbeat_interval must be below session_timeout");
         }
+        let mut consumer = Consumer::new(env, client, consumer);
         Ok(GroupConsumer {
             env: env.clone(),
             options,
-            consumer: Consumer::new(env, client, consumer),
+            errands: Errands::new(consumer.cluster().fork()),
+            consumer,
+            step: None,
+            commit: None,
+            progress: None,
             interest: Interest {
                 topics: topics.into_iter().collect(),
                 pattern: None,
@@ -147,7 +180,13 @@ impl<E: Env> GroupConsumer<E> {
             leaving: Vec::new(),
             starting: BTreeSet::new(),
             is_rewinding: false,
+            rewinds: 0,
+            aborts: AbortSignal::default(),
+            open_batches: 0,
             events: VecDeque::new(),
+            is_event_committed: false,
+            returned_at: None,
+            metrics: GroupMetrics::default(),
             not_before: Mono(0),
             tries: 0,
             trouble: None,
@@ -200,9 +239,8 @@ impl<E: Env> GroupConsumer<E> {
     /// assignment from it yet. -1 if it is not in the group.
     #[must_use]
     pub fn generation(&self) -> i32 {
-        match self.session().map(Session::state) {
-            Some(state) if state.epoch > 0 && state.ended.is_none() => state.epoch,
-            Some(_) => -1,
+        match self.session() {
+            Some(session) => session.state().generation(),
             None => self.classic.generation,
         }
     }
@@ -233,27 +271,83 @@ impl<E: Env> GroupConsumer<E> {
             .or_else(of_partition)
     }
 
+    /// What the member has done so far, and how far it is behind.
+    #[must_use]
+    pub fn metrics(&self) -> GroupMetrics {
+        GroupMetrics {
+            consumer: self.consumer.metrics(),
+            ..self.metrics
+        }
+    }
+
     fn now(&self) -> Mono {
         self.env.clock().mono()
     }
 
-    /// Waits up to `wait` for records or for a change of the assignment. Cancel safe: no record and
-    /// no change is lost.
+    fn deadline(&self) -> Mono {
+        self.consumer.deadline()
+    }
+
+    /// Waits up to `wait` for records or for a change of the assignment. Cancel safe: no record, no change and no request is lost.
     ///
     /// # Errors
     /// Errors that are not temporary: no access, no committed offset with [`crate::Reset::Fail`],
     /// another process with the same instance id (FENCED_INSTANCE_ID), damaged data.
     pub async fn poll(&mut self, wait: Duration) -> Result<Polled> {
-        let (env, last_poll) = (self.env.clone(), self.last_poll.clone());
-        let (until, age_max) = (self.now().after(wait), self.options.rebalance_timeout);
-        let poll = std::pin::pin!(self.poll_until(until));
-        last_poll.during(env.clock(), age_max, poll).await
+        self.poll_up_to(self.consumer.options().poll_records_max, wait)
+            .await
     }
 
-    async fn poll_until(&mut self, until: Mono) -> Result<Polled> {
+    async fn poll_up_to(&mut self, records_max: usize, wait: Duration) -> Result<Polled> {
+        let (env, last_poll) = (self.env.clone(), self.last_poll.clone());
+        let (until, age_max) = (self.now().after(wait), self.options.rebalance_timeout);
+        (self.commit, self.returned_at) = (None, None);
+        let polled = last_poll
+            .during(env.clock(), age_max, self.poll_until(until, records_max))
+            .await;
+        match &polled {
+            Ok(Polled::Records(records)) if !records.is_empty() => {
+                self.returned_at = Some(self.now());
+                self.on_returned(records);
+            }
+            Ok(Polled::Assigned(them)) => self.metrics.assigned_partitions += them.len() as u64,
+            Ok(Polled::Revoked(them)) => self.metrics.revoked_partitions += them.len() as u64,
+            Ok(Polled::Lost(them)) => self.metrics.lost_partitions += them.len() as u64,
+            _ => {}
+        }
+        self.share_positions();
+        polled
+    }
+
+    /// The next record, if one is buffered and a poll has just found nothing else to do.
+    fn next_buffered(&mut self) -> Result<Option<ConsumerRecord>> {
+        let is_fresh = (self.returned_at).is_some_and(|at| self.now() < at.after_ms(FRESH_MS));
+        if !is_fresh || self.is_rewinding || self.aborts.is_raised() {
+            return Ok(None);
+        }
+        let record = self.consumer.next_buffered()?;
+        if let Some(record) = &record {
+            self.on_returned(std::slice::from_ref(record));
+        }
+        Ok(record)
+    }
+
+    fn on_returned(&mut self, records: &[ConsumerRecord]) {
+        self.open_batches += 1;
+        if let Some(Tracked(progress)) = &self.progress {
+            progress.returned(records);
+        }
+    }
+
+    async fn poll_until(&mut self, until: Mono, records_max: usize) -> Result<Polled> {
         self.give_up_revoked();
-        self.auto_commit().await;
+        self.follow_aborts();
+        if self.step.is_none() {
+            self.commit_when_due();
+        }
         loop {
+            self.finish_steps().await?;
+            self.follow_aborts();
             self.check_session()?;
             while let Some(event) = self
                 .classic
@@ -265,10 +359,13 @@ impl<E: Env> GroupConsumer<E> {
             }
             if self.options.auto_commit.is_some()
                 && matches!(self.events.front(), Some(Polled::Revoked(_)))
+                && !std::mem::replace(&mut self.is_event_committed, true)
             {
-                self.commit_positions_quietly().await;
+                self.commit_quietly();
+                continue;
             }
             if let Some(event) = self.events.pop_front() {
+                self.is_event_committed = false;
                 if let Polled::Revoked(partitions) = &event {
                     self.leaving = partitions.clone();
                 }
@@ -277,13 +374,14 @@ impl<E: Env> GroupConsumer<E> {
             if let Some(error) = &self.fenced {
                 return Err(error.clone());
             }
-            self.advance().await?;
-            if !self.events.is_empty() {
+            self.advance();
+            if self.step.is_some() || !self.events.is_empty() {
                 continue;
             }
-            match self.wait(until).await? {
+            self.share_positions();
+            match self.wait(until, records_max).await? {
                 Some(records) => return Ok(Polled::Records(records)),
-                None if self.now() >= until && self.events.is_empty() => {
+                None if self.now() >= until && self.events.is_empty() && self.step.is_none() => {
                     return Ok(Polled::Records(Vec::new()));
                 }
                 None => {}
@@ -293,63 +391,50 @@ impl<E: Env> GroupConsumer<E> {
 
     fn give_up_revoked(&mut self) {
         let leaving = std::mem::take(&mut self.leaving);
+        if leaving.is_empty() {
+            return;
+        }
         for at in &leaving {
             self.consumer.unassign(at);
         }
         self.release(&leaving);
+        self.share_positions();
     }
 
-    /// Takes all steps that do not wait for other members.
-    async fn advance(&mut self) -> Result<()> {
+    /// Starts the next step that does not wait for other members.
+    fn advance(&mut self) {
         if self.now() < self.not_before {
-            return Ok(());
+            return;
         }
-        if matches!(self.phase, Phase::Stable) {
-            self.check_topics().await;
-            if self.classic.rejoin {
-                self.leave_generation();
-                if !self.events.is_empty() {
-                    return Ok(());
-                }
-            }
+        if matches!(self.phase, Phase::Stable) && !self.check_topics() && self.classic.rejoin {
+            self.leave_generation();
         }
-        let result = match self.phase {
-            Phase::Out => self.join().await,
-            Phase::Member(_) => {
-                let reconciled = self.reconcile().await;
-                self.find_positions().await.and(reconciled)
-            }
+        if self.step.is_some() || !self.events.is_empty() {
+            return;
+        }
+        match self.phase {
+            Phase::Out => self.with_coordinator(Self::join),
+            Phase::Member(_) => self.reconcile(),
             Phase::Stable if self.classic.heartbeat.is_none() => {
-                let started = self.start_heartbeat().await;
-                self.find_positions().await.and(started)
+                self.with_coordinator(Self::start_heartbeat)
             }
-            Phase::Stable => self.find_positions().await,
-            Phase::Joining(_) | Phase::Syncing(_) => return Ok(()),
-        };
-        if result.is_ok() && self.session().is_some_and(|session| session.is_announced) {
-            self.tries = 0;
+            Phase::Stable => _ = self.find_positions(),
+            Phase::Joining(_) | Phase::Syncing(_) => {}
         }
-        self.retry_later(result)
+        if self.step.is_none() {
+            self.trouble = None;
+            if self.session().is_some_and(|session| session.is_announced) {
+                self.tries = 0;
+            }
+        }
     }
 
-    async fn find_positions(&mut self) -> Result<()> {
-        // This can wait for a transaction, and other members wait for revoked partitions.
-        if !self.events.is_empty() {
-            return Ok(());
-        }
-        self.finish_rewind().await?;
-        self.start_partitions().await
-    }
-
-    /// Handles temporary errors: waits before the next try.
-    fn retry_later(&mut self, result: Result<()>) -> Result<()> {
+    /// Waits before the next try. Returns the error if it is not temporary.
+    fn retry_later(&mut self, error: Error) -> Result<()> {
         self.trouble = None;
-        let Err(error) = result else {
-            return Ok(());
-        };
-        let group = self.options.group_id.clone();
-        let cluster = self.consumer.cluster();
-        cluster.note_coordinator_error(CoordinatorKind::Group, &group, &error);
+        let (group, noted) = (self.options.group_id.clone(), error.clone());
+        (self.errands)
+            .tell(move |it| it.note_coordinator_error(CoordinatorKind::Group, &group, &noted));
         // The coordinator may have failed and lost the generation that this member joined last,
         // because it was not stored yet. The new coordinator could use the same number for another
         // generation. So do not refer to it.
@@ -358,7 +443,7 @@ impl<E: Env> GroupConsumer<E> {
         if !error.is_retriable() {
             return Err(error);
         }
-        log_retry(&group, &error, self.tries);
+        log_retry(&self.options.group_id, &error, self.tries);
         self.trouble = Some(error);
         Ok(())
     }
@@ -370,7 +455,11 @@ impl<E: Env> GroupConsumer<E> {
     }
 
     /// Waits for records, a response or an error of the heartbeat. `Some` ends the poll.
-    async fn wait(&mut self, until: Mono) -> Result<Option<Vec<ConsumerRecord>>> {
+    async fn wait(
+        &mut self,
+        until: Mono,
+        records_max: usize,
+    ) -> Result<Option<Vec<ConsumerRecord>>> {
         let now = self.now();
         // A long poll looks for new partitions, too.
         let mut wake = until.min(now.after(self.options.rebalance_timeout / 2).after_ms(1));
@@ -394,28 +483,28 @@ impl<E: Env> GroupConsumer<E> {
                 self.env.clock().sleep_until(wake).await;
                 return Ok(Vec::new());
             }
-            self.consumer.poll(wake.since(now)).await
+            self.consumer.poll_up_to(records_max, wake.since(now)).await
         };
         match race(news, records).await {
-            Either::First(news) => self.on_news(news).await.map(|()| None),
+            Either::First(news) => self.on_news(news).map(|()| None),
             Either::Second(records) => Ok(Some(records?).filter(|records| !records.is_empty())),
         }
     }
 
-    async fn on_news(&mut self, news: News) -> Result<()> {
+    fn on_news(&mut self, news: News) -> Result<()> {
         let result = match news {
             News::Session => return Ok(()),
             News::Heartbeat(error) => return self.on_heartbeat(error),
             News::Joined(result) => {
                 self.phase = Phase::Out;
-                self.on_joined(result).await
+                self.on_joined(result)
             }
             News::Synced(result) => {
                 self.phase = Phase::Out;
                 self.on_synced(result)
             }
         };
-        self.retry_later(result)
+        result.or_else(|error| self.retry_later(error))
     }
 
     /// The member is no longer in the group. Others may already have its partitions.
@@ -423,6 +512,7 @@ impl<E: Env> GroupConsumer<E> {
         self.drop_partitions();
         self.classic = Classic::default();
         self.phase = Phase::Out;
+        self.step = None;
     }
 
     /// Stops reading all partitions without committing.
@@ -437,6 +527,9 @@ impl<E: Env> GroupConsumer<E> {
         self.consumer.assign([]);
         self.starting.clear();
         self.leaving.clear();
+        self.is_event_committed = false;
+        self.returned_at = None;
+        self.share_positions();
         self.events.retain(|event| matches!(event, Polled::Lost(_)));
         if !lost.is_empty() {
             self.events.push_back(Polled::Lost(lost));
@@ -459,19 +552,37 @@ impl<E: Env> GroupConsumer<E> {
     /// The commit or the request to leave failed. Then the membership ends with the session
     /// timeout.
     pub async fn close(mut self) -> Result<()> {
-        self.classic.heartbeat = None;
+        (self.classic.heartbeat, self.step) = (None, None);
         self.give_up_revoked();
         let committed = match self.options.auto_commit {
             Some(_) if self.generation() >= 0 => self.commit_positions().await,
             _ => Ok(()),
         };
+        self.progress = None;
         if self.session().is_some() {
             self.phase = Phase::Out;
-            session::leave(self.consumer.cluster(), &self.options, &self.member_id).await?;
+            let (options, id) = (self.options.clone(), self.member_id.clone());
+            let leave = (self.errands)
+                .start(|it| Box::pin(async move { session::leave(it, &options, &id).await }));
+            leave.await?;
         } else if self.options.protocol == GroupProtocol::Classic {
             self.leave_classic().await?;
         }
         committed
+    }
+
+    /// As [`GroupConsumer::close`], but gives up after `timeout`.
+    ///
+    /// # Errors
+    /// As [`GroupConsumer::close`], or [`Error::Timeout`].
+    pub async fn close_within(self, timeout: Duration) -> Result<()> {
+        within(
+            &self.env.clone(),
+            timeout,
+            "closing the consumer",
+            self.close(),
+        )
+        .await
     }
 }
 

@@ -14,6 +14,7 @@ use types::{ErrorCode, LeaderEpoch, Mono, Offset};
 
 use crate::cluster::{Backoff, Cluster, CoordinatorKind, Lane};
 use crate::metadata::{TopicPartition, by_topic};
+use crate::producer::AbortSignal;
 use crate::{Error, Result};
 
 /// Version 10 uses topic ids, but offsets of deleted topics have only a name.
@@ -52,6 +53,8 @@ pub struct GroupMetadata {
     /// The generation or the member epoch. -1 outside the group.
     pub(crate) generation: i32,
     pub(crate) is_standalone: bool,
+    /// Makes a [`crate::GroupConsumer`] go back after an aborted transaction.
+    pub(crate) aborts: Option<AbortSignal>,
 }
 
 impl GroupMetadata {
@@ -64,6 +67,7 @@ impl GroupMetadata {
             instance_id: None,
             generation: -1,
             is_standalone: true,
+            aborts: None,
         }
     }
 

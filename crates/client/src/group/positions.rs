@@ -1,27 +1,51 @@
-//! The positions of a member: where it starts, what it commits, and how it goes back.
+//! The positions of a member: where it starts, what it can commit, and how it goes back.
 
 use std::collections::BTreeMap;
 
 use env::Env;
 use protocol::Str;
-use types::ErrorCode;
 
-use super::{CommittedOffset, GroupConsumer, GroupMetadata, Phase, Polled};
-use crate::cluster::Backoff;
+use super::{CommittedOffset, GroupConsumer, GroupMetadata, Polled, Progress};
+use crate::errands::{Errand, Errands};
 use crate::{ConsumerRecord, Error, Result, Start, TopicPartition};
 
+type Committed = BTreeMap<TopicPartition, Result<CommittedOffset>>;
+
 impl<E: Env> GroupConsumer<E> {
-    /// The offsets after the last returned records, ready to commit.
+    /// The offsets after the last returned records, ready to commit. If the member
+    /// [tracks progress](GroupConsumer::track_progress), they stop at the first unfinished records.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<TopicPartition, CommittedOffset> {
         if self.is_rewinding {
             return BTreeMap::new();
         }
         let position = |at: &TopicPartition| {
-            let (offset, epoch) = self.consumer.position(at)?;
+            let position = self.consumer.position(at)?;
+            let unfinished = (self.progress.as_ref()).and_then(|it| it.0.first_unfinished(at));
+            let (offset, epoch) = unfinished.map_or(position, |it| it.min(position));
             Some((at.clone(), CommittedOffset::new(offset, epoch)))
         };
         self.consumer.assignment().filter_map(position).collect()
+    }
+
+    /// From this call on, a returned record is unfinished until [`Progress::finish`] gets it.
+    pub fn track_progress(&mut self) -> Progress {
+        let progress = match &self.progress {
+            Some(tracked) => tracked.0.clone(),
+            None => Progress::new(self.committer(), self.errands.clone()),
+        };
+        (self.progress).get_or_insert_with(|| Tracked(progress.clone()));
+        self.share_positions();
+        progress
+    }
+
+    /// Tells the [`Progress`] what its commits need.
+    pub(super) fn share_positions(&self) {
+        if let Some(Tracked(progress)) = &self.progress {
+            let owned = self.consumer.assignment();
+            let owned = Vec::from_iter(owned.map(|at| (at, self.consumer.position(at))));
+            progress.follow(self.committer(), &owned);
+        }
     }
 
     /// Who the member is, for [`crate::Transaction::send_offsets`].
@@ -33,85 +57,31 @@ impl<E: Env> GroupConsumer<E> {
             instance_id: self.options.instance_id.clone(),
             generation: self.generation(),
             is_standalone: false,
+            aborts: Some(self.aborts.clone()),
         }
     }
 
     /// Goes back, so that the next polls return these records again, and no commit skips them.
     pub fn rewind(&mut self, records: &[ConsumerRecord]) {
         self.consumer.rewind(records);
+        self.share_positions();
     }
 
-    /// Goes back to the committed offsets. Call it after a transaction has failed. The next polls
-    /// wait until that transaction has ended, so this is right even if its outcome is unknown. A
-    /// partition without a committed offset goes back to the first record that was returned.
+    /// Goes back to the committed offsets. The next polls wait until an open transaction with offsets has ended, so
+    /// this is right even if its outcome is unknown. A partition without a committed offset goes back to the first
+    /// record that was returned.
+    ///
+    /// A member that is [attached](crate::TransactionalProducer::attach) to a producer does this by itself after each
+    /// transaction that has not committed.
     pub fn rewind_to_committed(&mut self) {
         self.is_rewinding = true;
+        self.rewinds += 1;
     }
 
-    /// Commits the offsets after the last returned records.
-    ///
-    /// # Errors
-    /// As [`GroupConsumer::commit`].
-    pub async fn commit_positions(&mut self) -> Result<()> {
-        let positions = self.positions();
-        self.commit(&positions).await
-    }
-
-    /// Commits offsets. An offset is that of the next record to read. If the call is cancelled, the
-    /// offsets may still be committed.
-    ///
-    /// # Errors
-    /// The first error of a partition, or no response from the coordinator. After an error that
-    /// [is a rebalance](Error::is_rebalance), continue to poll.
-    pub async fn commit(
-        &mut self,
-        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
-    ) -> Result<()> {
-        if offsets.is_empty() {
-            return Ok(());
+    pub(super) fn follow_aborts(&mut self) {
+        if self.aborts.take() {
+            self.rewind_to_committed();
         }
-        let deadline = self.consumer.cluster().deadline();
-        let mut backoff = Backoff::new(deadline);
-        loop {
-            let member = self.metadata();
-            member.check()?;
-            let results = self
-                .consumer
-                .cluster()
-                .commit_offsets(&member, offsets, deadline)
-                .await?;
-            let Some(error) = results.into_values().find_map(Result::err) else {
-                return Ok(());
-            };
-            match self.session() {
-                // The response tells the new epoch, or ends the session.
-                Some(session) => session.beat_now(),
-                None => return Err(self.on_classic_commit_error(error)),
-            }
-            if error.code() != Some(ErrorCode::STALE_MEMBER_EPOCH) {
-                return Err(error);
-            }
-            self.consumer.cluster().pause(&mut backoff, error).await?;
-        }
-    }
-
-    pub(super) fn on_classic_commit_error(&mut self, error: Error) -> Error {
-        match error.code() {
-            // A cooperative member reads on while it joins. The response says whether it keeps its partitions.
-            Some(ErrorCode::ILLEGAL_GENERATION) if matches!(self.phase, Phase::Joining(_)) => {
-                return Error::server(ErrorCode::REBALANCE_IN_PROGRESS);
-            }
-            Some(ErrorCode::REBALANCE_IN_PROGRESS) if matches!(self.phase, Phase::Syncing(_)) => {}
-            Some(ErrorCode::REBALANCE_IN_PROGRESS) => self.classic.rejoin = true,
-            Some(ErrorCode::ILLEGAL_GENERATION) => self.lose(),
-            Some(ErrorCode::UNKNOWN_MEMBER_ID) => {
-                self.lose();
-                self.member_id = Str::new();
-            }
-            Some(ErrorCode::FENCED_INSTANCE_ID) => return self.fence(error),
-            _ => {}
-        }
-        error
     }
 
     /// The committed offsets of the group. Waits for open transactions that can change them.
@@ -123,41 +93,41 @@ impl<E: Env> GroupConsumer<E> {
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, Result<CommittedOffset>>> {
-        let group = self.options.group_id.clone();
-        let cluster = self.consumer.cluster();
-        let deadline = cluster.deadline();
-        cluster
-            .fetch_offsets(&group, Some(partitions), true, deadline)
-            .await
+        self.fetch_committed(partitions.to_vec()).await
     }
 
-    pub(super) async fn auto_commit(&mut self) {
-        let Some(interval) = self.options.auto_commit else {
-            return;
-        };
-        let now = self.now();
-        if matches!(self.phase, Phase::Stable | Phase::Member(_)) && now >= self.next_commit {
-            self.next_commit = now.after(interval);
-            self.commit_positions_quietly().await;
-        }
+    fn fetch_committed(&self, partitions: Vec<TopicPartition>) -> Errand<Committed> {
+        fetch_committed(&self.errands, self.options.group_id.clone(), partitions)
     }
 
-    /// If a commit fails, it is tried again later, or the next owner reads the records again.
-    pub(super) async fn commit_positions_quietly(&mut self) {
-        if let Err(error) = self.commit_positions().await {
-            tracing::warn!(group = self.options.group_id.as_str(), %error, "positions not committed");
+    /// Asks for the committed offsets at which partitions start or start again. Returns false if none are needed.
+    pub(super) fn find_positions(&mut self) -> bool {
+        if self.is_rewinding {
+            let partitions = Vec::from_iter(self.consumer.assignment().cloned());
+            let (errand, rewinds) = (self.fetch_committed(partitions.clone()), self.rewinds);
+            self.ask(errand, move |member, found| {
+                match member.rewinds == rewinds {
+                    true => member.finish_rewind(&partitions, found?),
+                    // Another transaction can have changed the offsets.
+                    false => Ok(()),
+                }
+            });
+        } else if !self.starting.is_empty() {
+            let starting = Vec::from_iter(self.starting.iter().cloned());
+            let errand = self.fetch_committed(starting.clone());
+            self.ask(errand, |member, found| {
+                member.start_partitions(starting, found?)
+            });
         }
+        self.step.is_some()
     }
 
-    /// Starts reading assigned partitions from their committed offsets.
-    pub(super) async fn start_partitions(&mut self) -> Result<()> {
-        if self.starting.is_empty() {
-            return Ok(());
-        }
-        let starting: Vec<TopicPartition> = self.starting.iter().cloned().collect();
+    fn start_partitions(
+        &mut self,
+        starting: Vec<TopicPartition>,
+        mut found: Committed,
+    ) -> Result<()> {
         let reset = self.consumer.options().reset.place();
-        let group = self.options.group_id.clone();
-        let mut found = self.committed(&starting).await?;
         let mut starts = Vec::new();
         for at in &starting {
             let start = match (found.remove(at), reset) {
@@ -167,7 +137,7 @@ impl<E: Env> GroupConsumer<E> {
                 (None, None) => {
                     return Err(Error::Invalid(format!(
                         "the group {} has no committed offset for {at}, and no reset was chosen",
-                        group.as_str()
+                        self.options.group_id.as_str()
                     )));
                 }
             };
@@ -182,13 +152,8 @@ impl<E: Env> GroupConsumer<E> {
         Ok(())
     }
 
-    pub(super) async fn finish_rewind(&mut self) -> Result<()> {
-        if !self.is_rewinding {
-            return Ok(());
-        }
-        let partitions: Vec<TopicPartition> = self.consumer.assignment().cloned().collect();
-        let mut found = self.committed(&partitions).await?;
-        for at in &partitions {
+    fn finish_rewind(&mut self, partitions: &[TopicPartition], mut found: Committed) -> Result<()> {
+        for at in partitions {
             let start = match (
                 found.remove(at).transpose()?,
                 self.consumer.first_returned(at),
@@ -200,6 +165,30 @@ impl<E: Env> GroupConsumer<E> {
             self.consumer.seek(at, start)?;
         }
         self.is_rewinding = false;
+        self.open_batches = 0;
         Ok(())
     }
+}
+
+/// The member's own [`Progress`]. When the member is gone, the application's clones have nothing to commit.
+pub(super) struct Tracked(pub Progress);
+
+impl Drop for Tracked {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
+fn fetch_committed(
+    errands: &Errands,
+    group: Str,
+    partitions: Vec<TopicPartition>,
+) -> Errand<Committed> {
+    errands.start(|cluster| {
+        Box::pin(async move {
+            let deadline = cluster.deadline();
+            let found = cluster.fetch_offsets(&group, Some(&partitions), true, deadline);
+            found.await
+        })
+    })
 }

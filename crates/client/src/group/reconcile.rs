@@ -8,29 +8,24 @@ use rand_core::Rng;
 use types::{ErrorCode, Uuid};
 
 use super::session::{Session, State};
+use super::steps::Coordinator;
 use super::{GroupConsumer, GroupProtocol, Phase, Polled};
-use crate::cluster::{CoordinatorKind, Lane, Topics};
-use crate::{Error, Result, TopicPartition};
+use crate::{Cluster, Error, Result, TopicPartition};
 
 impl<E: Env> GroupConsumer<E> {
     /// Joins with the protocol of the options, or with the newest that the coordinator has.
-    pub(super) async fn join(&mut self) -> Result<()> {
-        if self.options.protocol == GroupProtocol::Newest {
-            let cluster = self.consumer.cluster();
-            let (group, deadline) = (&self.options.group_id, cluster.deadline());
-            let connection = cluster
-                .coordinator(CoordinatorKind::Group, group, Lane::Main, deadline)
-                .await?;
-            // Brokers with only version 0 have a preview of the protocol.
-            if connection
-                .version::<ConsumerGroupHeartbeatRequest>(1, i16::MAX)
-                .is_err()
-            {
-                self.fall_back();
-            }
+    pub(super) fn join(&mut self, coordinator: Coordinator) -> Result<()> {
+        let Coordinator {
+            connection,
+            cluster,
+        } = coordinator;
+        // Brokers with only version 0 have a preview of the protocol.
+        let version = connection.version::<ConsumerGroupHeartbeatRequest>(1, i16::MAX);
+        if self.options.protocol == GroupProtocol::Newest && version.is_err() {
+            self.fall_back();
         }
         if self.options.protocol == GroupProtocol::Classic {
-            return self.join_classic().await;
+            return self.join_classic(&connection);
         }
         if self.member_id.is_empty() {
             self.member_id = self.new_member_id();
@@ -42,7 +37,6 @@ impl<E: Env> GroupConsumer<E> {
             ..State::default()
         };
         let rack = Some(Str::from(&self.consumer.options().rack)).filter(|rack| !rack.is_empty());
-        let cluster = self.consumer.cluster().fork();
         self.phase = Phase::Member(Session::start(cluster, self.options.clone(), rack, state));
         Ok(())
     }
@@ -99,13 +93,13 @@ impl<E: Env> GroupConsumer<E> {
                 self.postpone();
                 Ok(())
             }
-            _ => self.retry_later(Err(error)),
+            _ => self.retry_later(error),
         }
     }
 
     /// Tells the coordinator that the member has given up these partitions.
     pub(super) fn release(&self, partitions: &[TopicPartition]) {
-        let Some(session) = self.session().filter(|_| !partitions.is_empty()) else {
+        let Some(session) = self.session() else {
             return;
         };
         session.state().release(partitions);
@@ -113,21 +107,23 @@ impl<E: Env> GroupConsumer<E> {
     }
 
     /// Takes the next step towards the assignment.
-    pub(super) async fn reconcile(&mut self) -> Result<()> {
-        if self.follow_assignment() {
-            return Ok(());
+    pub(super) fn reconcile(&mut self) {
+        let has_names = self.follow_assignment();
+        // The committed offsets can wait for a transaction, and other members wait for revoked partitions.
+        if !self.events.is_empty() || self.find_positions() || has_names {
+            return;
         }
-        let topics = match self.interest.pattern {
-            Some(_) => Topics::All,
-            None => Topics::Named(&self.interest.topics),
-        };
-        let cluster = self.consumer.cluster();
-        cluster.refresh(topics, cluster.deadline()).await?;
-        if self.follow_assignment() {
-            return Ok(());
-        }
-        self.consumer.cluster().change_broker();
-        Err(Error::server(ErrorCode::UNKNOWN_TOPIC_ID))
+        let is_all = self.interest.pattern.is_some();
+        let topics = (!is_all).then(|| self.interest.topics.clone());
+        let errand = self.errands.describe(topics, self.deadline());
+        self.ask(errand, move |member, response| {
+            member.consumer.cluster().apply(&response?, is_all)?;
+            if member.follow_assignment() {
+                return Ok(());
+            }
+            member.errands.tell(Cluster::change_broker);
+            Err(Error::server(ErrorCode::UNKNOWN_TOPIC_ID))
+        });
     }
 
     /// Returns false if the name of an assigned topic is not known.

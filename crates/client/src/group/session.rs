@@ -41,6 +41,8 @@ pub(super) struct State {
     pub last_poll: LastPoll,
     /// The partitions that the consumer has taken and not given up, with their topic ids.
     pub held: BTreeMap<TopicPartition, Uuid>,
+    /// How often the consumer has given up partitions.
+    pub releases: u64,
     pub member_id: Str,
     /// 0 until the member has joined.
     pub epoch: i32,
@@ -86,7 +88,16 @@ impl State {
         }
     }
 
+    /// The member epoch, or -1 if the member is not in the group.
+    pub fn generation(&self) -> i32 {
+        match self.epoch > 0 && self.ended.is_none() {
+            true => self.epoch,
+            false => -1,
+        }
+    }
+
     pub fn release(&mut self, partitions: &[TopicPartition]) {
+        self.releases += 1;
         for at in partitions {
             self.held.remove(at);
         }
@@ -155,9 +166,43 @@ impl Session {
         self.shared.wake_task.notify_one();
     }
 
+    pub fn link(&self) -> SessionLink {
+        let state = self.state();
+        SessionLink {
+            shared: self.shared.clone(),
+            releases: state.releases,
+            epoch: state.generation(),
+        }
+    }
+
     /// Waits until there is news, or the session has ended. Cancel safe.
     pub async fn changed(&self) {
         self.shared.wake_consumer.notified().await;
+    }
+}
+
+/// Lets a commit in another task follow the member's epoch.
+#[derive(Clone)]
+pub(super) struct SessionLink {
+    shared: Arc<Shared>,
+    releases: u64,
+    epoch: i32,
+}
+
+impl SessionLink {
+    /// The epoch with which to commit for the partitions that the member held when it made this link, or -1.
+    pub fn epoch(&self) -> i32 {
+        let state = self.shared.state();
+        let epoch = state.generation();
+        // With a newer epoch, a commit for a partition that was given up would overwrite those of its next owner.
+        match state.releases == self.releases || epoch == self.epoch {
+            true => epoch,
+            false => -1,
+        }
+    }
+
+    pub fn beat_now(&self) {
+        self.shared.wake_task.notify_one();
     }
 }
 
@@ -300,7 +345,7 @@ impl Beats {
 
 /// Leaves the group. The partitions of a static member wait for it until the session times out.
 pub(super) async fn leave(
-    cluster: &mut Cluster<impl Env>,
+    cluster: &mut Cluster<AnyEnv>,
     options: &GroupOptions,
     member_id: &Str,
 ) -> Result<()> {

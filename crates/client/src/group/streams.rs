@@ -283,6 +283,7 @@ impl Committer {
             instance_id: None,
             generation: if is_member { state.epoch } else { -1 },
             is_standalone: false,
+            aborts: None,
         }
     }
 }

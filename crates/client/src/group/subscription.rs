@@ -6,14 +6,20 @@ use std::time::Duration;
 use env::{Either, Env, race};
 use futures_util::Stream;
 
-use super::{GroupConsumer, Polled};
-use crate::{ConsumerRecord, Error, Result, TopicPartition, Transaction, TransactionError};
+use super::commits::forgive_rebalance;
+use super::{GroupConsumer, Polled, Progress};
+use crate::metrics::GroupMetrics;
+use crate::options::within;
+use crate::{
+    ConsumerRecord, Error, ErrorCode, Result, TopicPartition, Transaction, TransactionError,
+};
 
 /// Automatic commits happen between two polls.
 const POLL: Duration = Duration::from_secs(1);
 
 /// Learns about changes of the assignment. The member waits for each call, and returns its error
-/// instead of the next records. A call that is cancelled is made again.
+/// instead of the next records. A call that is cancelled is made again, and a commit in it continues where it was.
+/// [`Subscription::stream`] keeps a call alive while only its `next` is cancelled, which suits a slow listener.
 #[allow(unused_variables, reason = "the names are documentation")]
 pub trait RebalanceListener<E: Env>: Send {
     /// The member has got these partitions, and has returned none of their records yet. The list is
@@ -75,12 +81,35 @@ impl<E: Env> Subscription<E> {
 }
 
 impl<E: Env, L: RebalanceListener<E>> Subscription<E, L> {
-    /// Waits for records, also while no broker answers: see [`Subscription::trouble`]. Cancel safe.
+    /// Waits for records, also while no broker answers: see [`Subscription::trouble`].
+    ///
+    /// Cancel safe: joins, fetches and commits go on, so it can be a branch of a busy `select!` loop.
+    ///
+    /// ```no_run
+    /// use ottla_client::{Client, Env, Result};
+    /// use tokio::sync::mpsc::Receiver;
+    ///
+    /// async fn count(client: Client<impl Env>, mut questions: Receiver<()>) -> Result<()> {
+    ///     let mut orders = client.group("counter").from_earliest().subscribe(["orders"])?;
+    ///     let mut count = 0;
+    ///     loop {
+    ///         tokio::select! {
+    ///             batch = orders.next() => count += batch?.len(),
+    ///             question = questions.recv() => match question {
+    ///                 Some(()) => println!("{count} orders so far"),
+    ///                 None => break,
+    ///             },
+    ///         }
+    ///     }
+    ///     orders.close().await
+    /// }
+    /// ```
     ///
     /// # Errors
     /// As [`GroupConsumer::poll`], or an error of the listener.
     pub async fn next(&mut self) -> Result<Batch<'_, E>> {
-        let records = self.records().await?;
+        let records_max = self.member.consumer.options().poll_records_max;
+        let records = self.records(records_max).await?;
         Ok(Batch {
             member: &mut self.member,
             records,
@@ -101,16 +130,47 @@ impl<E: Env, L: RebalanceListener<E>> Subscription<E, L> {
         }
     }
 
-    /// The records one by one. The stream never ends, not after an error either. If it is dropped,
-    /// the positions are behind the last record that it has returned.
+    /// The records one by one. The stream never ends, not after an error either. The positions are always behind the
+    /// last record that it has returned, and nothing that was fetched is lost when it is dropped.
+    ///
+    /// The stream borrows the subscription. To commit meanwhile, call [`Subscription::track_progress`] first:
+    ///
+    /// ```no_run
+    /// use futures_util::TryStreamExt;
+    /// use ottla_client::{Client, Env, Result};
+    ///
+    /// async fn print_orders(client: Client<impl Env>) -> Result<()> {
+    ///     let mut orders = client.group("printer").manual_commit().subscribe(["orders"])?;
+    ///     let progress = orders.track_progress();
+    ///     let mut records = orders.stream();
+    ///     while let Some(order) = records.try_next().await? {
+    ///         println!("{:?}", order.value);
+    ///         progress.finish(&order);
+    ///         progress.commit().await?;
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
     pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + Unpin {
-        let rest = Rest {
-            subscription: self,
-            records: Vec::new().into_iter(),
-        };
-        Box::pin(futures_util::stream::unfold(rest, |mut rest| async move {
-            Some((rest.next().await, rest))
+        Box::pin(futures_util::stream::unfold(self, |it| async move {
+            let record = match it.member.next_buffered().transpose() {
+                Some(buffered) => buffered,
+                // In a box, so that the future for a buffered record is small.
+                None => Box::pin(it.records(1)).await.map(|mut one| one.remove(0)),
+            };
+            Some((record, it))
         }))
+    }
+
+    /// From this call on, a returned record is unfinished until [`Progress::finish`] gets it, or its [`Batch`] commits.
+    pub fn track_progress(&mut self) -> Progress {
+        self.member.track_progress()
+    }
+
+    /// What the member has done so far, and how far it is behind.
+    #[must_use]
+    pub fn metrics(&self) -> GroupMetrics {
+        self.member.metrics()
     }
 
     /// Why no records arrive: see [`GroupConsumer::trouble`].
@@ -134,6 +194,7 @@ impl<E: Env, L: RebalanceListener<E>> Subscription<E, L> {
     /// # Errors
     /// As [`GroupConsumer::close`], or an error of the listener.
     pub async fn close(mut self) -> Result<()> {
+        self.member.step = None;
         let mut told = self.tell_listener().await;
         self.member.give_up_revoked();
         while let Some(change) = self.member.events.pop_front() {
@@ -148,10 +209,24 @@ impl<E: Env, L: RebalanceListener<E>> Subscription<E, L> {
         told.and(self.member.close().await)
     }
 
-    async fn records(&mut self) -> Result<Vec<ConsumerRecord>> {
+    /// As [`Subscription::close`], but gives up after `timeout`.
+    ///
+    /// # Errors
+    /// As [`Subscription::close`], or [`Error::Timeout`].
+    pub async fn close_within(self, timeout: Duration) -> Result<()> {
+        within(
+            &self.member.env.clone(),
+            timeout,
+            "closing the consumer",
+            self.close(),
+        )
+        .await
+    }
+
+    async fn records(&mut self, records_max: usize) -> Result<Vec<ConsumerRecord>> {
         loop {
             self.tell_listener().await?;
-            match self.member.poll(POLL).await? {
+            match self.member.poll_up_to(records_max, POLL).await? {
                 Polled::Records(records) if records.is_empty() => {}
                 Polled::Records(records) => return Ok(records),
                 change => self.change = Some(change),
@@ -173,7 +248,8 @@ impl<E: Env, L: RebalanceListener<E>> Subscription<E, L> {
 }
 
 /// The records of one poll; never empty. A batch that is only dropped counts as processed, so a
-/// later commit includes it.
+/// later commit includes it. There are two exceptions: the member [tracks progress](Subscription::track_progress), or a
+/// transaction [has aborted](crate::TransactionalProducer::attach).
 pub struct Batch<'a, E: Env> {
     member: &'a mut GroupConsumer<E>,
     records: Vec<ConsumerRecord>,
@@ -188,7 +264,7 @@ impl<E: Env> Deref for Batch<'_, E> {
 }
 
 impl<E: Env> Batch<'_, E> {
-    /// Commits these records and all before them. If it is cancelled, they may still be committed.
+    /// Commits these records and all before them. If it is cancelled, the commit goes on.
     ///
     /// A rebalance that prevents the commit is not an error: the next owner reads the records
     /// again. [`GroupConsumer::commit_positions`] reports it.
@@ -196,18 +272,17 @@ impl<E: Env> Batch<'_, E> {
     /// # Errors
     /// The coordinator does not answer, or refuses for another reason.
     pub async fn commit(self) -> Result<()> {
-        match self.member.commit_positions().await {
-            Err(error) if error.is_rebalance() => {
-                tracing::info!(%error, "a rebalance prevented a commit");
-                Ok(())
-            }
-            result => result,
-        }
+        self.finish();
+        self.member.open_batches = 0;
+        forgive_rebalance(self.member.commit_positions().await)
     }
 
     /// Commits `transaction` together with the offsets of these records. If that fails or is
     /// cancelled, the member [goes back](GroupConsumer::rewind_to_committed), so that each record
     /// is in exactly one committed transaction. The member must not commit automatically.
+    ///
+    /// It also fails if an earlier batch was dropped without a commit and a transaction has aborted since, because
+    /// these offsets would skip that batch.
     ///
     /// # Errors
     /// As [`Transaction::commit`].
@@ -215,24 +290,32 @@ impl<E: Env> Batch<'_, E> {
         self,
         transaction: Transaction<'_, E>,
     ) -> std::result::Result<(), TransactionError> {
+        self.finish();
         let offsets = self.member.positions();
         self.member.rewind_to_committed();
         if self.member.options.auto_commit.is_some() {
             let text = "a member whose offsets are committed in transactions needs `manual_commit`";
             return Err(TransactionError::Aborted(Error::Invalid(text.to_owned())));
         }
+        transaction.owner().attach(self.member);
+        if self.member.aborts.take() && self.member.open_batches > 1 {
+            let text = "The records before this batch were in a transaction that was aborted.";
+            let error = Error::server_with(ErrorCode::TRANSACTION_ABORTABLE, Some(text));
+            return Err(TransactionError::Aborted(error));
+        }
         // After an error the commit aborts, and finds out whether the producer is fenced.
         let _ = transaction
             .send_offsets(&offsets, &self.member.metadata())
             .await;
         transaction.commit().await?;
-        self.member.is_rewinding = false;
+        (self.member.is_rewinding, self.member.open_batches) = (false, 0);
         Ok(())
     }
 
     /// Goes back, so that these records are returned again, and no commit skips them.
     pub fn retry(self) {
         self.member.rewind(&self.records);
+        self.member.open_batches = self.member.open_batches.saturating_sub(1);
     }
 
     /// Takes the records.
@@ -240,27 +323,10 @@ impl<E: Env> Batch<'_, E> {
     pub fn into_records(self) -> Vec<ConsumerRecord> {
         self.records
     }
-}
 
-/// The records of a poll that a stream has not returned yet.
-struct Rest<'a, E: Env, L> {
-    subscription: &'a mut Subscription<E, L>,
-    records: std::vec::IntoIter<ConsumerRecord>,
-}
-
-impl<E: Env, L: RebalanceListener<E>> Rest<'_, E, L> {
-    async fn next(&mut self) -> Result<ConsumerRecord> {
-        loop {
-            if let Some(record) = self.records.next() {
-                return Ok(record);
-            }
-            self.records = self.subscription.records().await?.into_iter();
+    fn finish(&self) {
+        if let Some(tracked) = &self.member.progress {
+            self.records.iter().for_each(|it| tracked.0.finish(it));
         }
-    }
-}
-
-impl<E: Env, L> Drop for Rest<'_, E, L> {
-    fn drop(&mut self) {
-        self.subscription.member.rewind(self.records.as_slice());
     }
 }

@@ -1,32 +1,49 @@
 //! The producer writes records.
 //!
-//! A [`Producer`] passes records to a background task through a bounded queue. Each record has a
-//! [`Delivery`] that returns its result. The module `queues` decides which batches can be sent and
-//! in which order. The module `sender` sends them.
+//! A [`Producer`] adds records to batches, and a background task sends these. Each record has a [`Delivery`] that returns
+//! its result. The module `queues` decides which batches can be sent and in which order. The module `sender` sends them.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use ottla_client::{Client, Env, ProducerRecord};
+//!
+//! async fn order(client: Client<impl Env>) -> Result<(), Box<dyn std::error::Error>> {
+//!     let producer = client.producer()?;
+//!     let record = ProducerRecord::new("orders", "two coffees").key("alice");
+//!     // The first wait is for room in the buffer, and the second one for the broker.
+//!     let delivered = producer.send(record).await?.await?;
+//!     println!("partition {}, offset {:?}", delivered.partition, delivered.offset);
+//!     Ok(producer.close(Duration::from_secs(10)).await?)
+//! }
+//! ```
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Clock, Either, Env, Spawner, race};
+use env::{Clock, Env, Spawner};
+use futures_util::FutureExt;
 use protocol::Str;
 use records::{Codec, Header};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use types::{ErrorCode, Mono, Offset, TimestampMs};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use types::{ErrorCode, Mono, TimestampMs};
 
 use crate::any_env::AnyEnv;
-use crate::options::ClientOptions;
+use crate::metrics::ProducerMetrics;
+use crate::options::{ClientOptions, within};
 use crate::{Error, Outcome, Result};
 
+mod delivery;
 pub mod partitioner;
 mod queues;
 mod sender;
 mod transaction;
 
-use queues::Waiter;
+pub use delivery::{Delivered, Delivery, DeliveryError};
+pub use partitioner::Partitioner;
+use sender::Handle;
+pub(crate) use transaction::AbortSignal;
 use transaction::{Failure, Open, Written};
 pub use transaction::{
     Transaction, TransactionError, TransactionOptions, TransactionProtocol, TransactionalProducer,
@@ -51,6 +68,8 @@ pub struct ProducerOptions {
     pub acks: Acks,
     /// Whether to prevent duplicates and changes of the order. Needs [`Acks::All`]. Default: true.
     pub idempotent: bool,
+    /// Chooses the partition of a record with a key. Default: as in Java.
+    pub partitioner: Partitioner,
     /// The compression of batches. Default: none.
     pub codec: Codec,
     /// The compression level. `None` for the default of the codec.
@@ -63,7 +82,7 @@ pub struct ProducerOptions {
     /// Default: 1 MiB.
     pub request_bytes_max: usize,
     /// The largest size of all records that are not delivered yet. Beyond it, [`Producer::send`]
-    /// waits. Default: 32 MiB.
+    /// waits, and [`Producer::try_send`] fails. Default: 32 MiB.
     pub buffer_bytes: usize,
     /// The largest number of requests in flight to a broker: 1 to 5. Without idempotence, more than
     /// one can change the order of records. Default: 5.
@@ -83,6 +102,7 @@ impl Default for ProducerOptions {
         ProducerOptions {
             acks: Acks::All,
             idempotent: true,
+            partitioner: Partitioner::Murmur2,
             codec: Codec::None,
             compression_level: None,
             linger: Duration::from_millis(5),
@@ -150,52 +170,15 @@ impl ProducerRecord {
     }
 }
 
-/// The position of a written record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Delivered {
-    /// The partition.
-    pub partition: i32,
-    /// The offset; `None` with [`Acks::None`].
-    pub offset: Option<Offset>,
-    /// The timestamp: that of the record, or of the broker if the topic uses log append time.
-    pub timestamp: TimestampMs,
-    /// Whether a broker has made this producer wait for its quota, now or earlier.
-    pub was_throttled: bool,
-}
-
-/// Why a record was not delivered, and whether it may still be in the log.
+/// Why [`Producer::try_send`] has not accepted a record. The record will not be written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{error}{}", if *.outcome == Outcome::Unknown { " (the record may have been written)" } else { "" })]
-pub struct DeliveryError {
-    /// Whether the record may have been written.
-    pub outcome: Outcome,
-    /// The error of the last try.
-    pub error: Error,
-}
-
-/// A future with the result of a record.
-#[derive(Debug)]
-pub struct Delivery {
-    answer: oneshot::Receiver<std::result::Result<Delivered, DeliveryError>>,
-}
-
-impl Future for Delivery {
-    type Output = std::result::Result<Delivered, DeliveryError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.answer).poll(cx).map(|result| {
-            result.unwrap_or_else(|_| {
-                // The task was aborted. Records in flight may have been written.
-                Err(DeliveryError {
-                    outcome: Outcome::Unknown,
-                    error: Error::Closed {
-                        peer: "the producer".to_owned(),
-                        sent: true,
-                    },
-                })
-            })
-        })
-    }
+pub enum TrySendError {
+    /// The buffer has no room at this moment. The caller gets the record back.
+    #[error("the producer's buffer is full")]
+    Full(Box<ProducerRecord>),
+    /// As the errors of [`Producer::send`].
+    #[error(transparent)]
+    Refused(#[from] Error),
 }
 
 /// A record that was accepted by [`Producer::send`].
@@ -203,34 +186,33 @@ impl Future for Delivery {
 struct Accepted {
     record: ProducerRecord,
     timestamp: TimestampMs,
-    waiter: Waiter,
+    /// Its share of the buffer. The last record of a group has that of all.
+    room: Option<OwnedSemaphorePermit>,
     at: Mono,
 }
 
 #[derive(Debug)]
 enum Command {
-    Record(Accepted),
-    Records(Vec<Accepted>),
     Flush(oneshot::Sender<()>),
     Begin(Box<Open>),
     /// Fails the records of the transaction that were not sent, and waits for the others.
     End(oneshot::Sender<Written>),
+    /// No more records will come.
+    Close,
 }
 
 /// Writes records. If it is dropped, accepted records are still delivered in the background.
 /// [`Producer::close`] waits for that.
 pub struct Producer<E: Env> {
     env: E,
-    commands: mpsc::Sender<Command>,
+    sender: Handle,
     room: Arc<Semaphore>,
     room_total: usize,
     request_bytes_max: usize,
     task: <E::Spawner as Spawner>::Task,
 }
 
-/// The length of the queue to the task.
-const COMMANDS_MAX: usize = 1024;
-/// The size of the records that go to the task in one command.
+/// The size of the records for which [`Transaction::send_all`] reserves room at once.
 const GROUP_BYTES: usize = 64 * 1024;
 
 impl<E: Env> Producer<E> {
@@ -256,13 +238,12 @@ impl<E: Env> Producer<E> {
             .buffer_bytes
             .min(Semaphore::MAX_PERMITS)
             .min(u32::MAX as usize);
-        let (commands, inbox) = mpsc::channel(COMMANDS_MAX);
         let request_bytes_max = options.request_bytes_max;
-        let sending = sender::start(&AnyEnv::of(env), client, options, inbox);
+        let (sender, sending) = Handle::new(AnyEnv::of(env), client, options);
         let task = env.spawner().spawn("producer", sending);
         Ok(Producer {
             env: env.clone(),
-            commands,
+            sender,
             room: Arc::new(Semaphore::new(room_total)),
             room_total,
             request_bytes_max,
@@ -276,7 +257,43 @@ impl<E: Env> Producer<E> {
     /// # Errors
     /// The record is too large, or the task has ended. The record will not be written.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery> {
-        self.accept(record, None).await
+        let room = self.reserve(self.size_of(&record)?).await;
+        self.accept(record, room)
+    }
+
+    /// As [`Producer::send`], but fails if the buffer is full.
+    ///
+    /// ```no_run
+    /// use ottla_client::{Env, Producer, ProducerRecord, Result, TrySendError};
+    ///
+    /// /// A web server would rather lose a click than delay a page.
+    /// fn note_click(producer: &Producer<impl Env>, page: String) -> Result<()> {
+    ///     match producer.try_send(ProducerRecord::new("clicks", page)) {
+    ///         Ok(_delivery) => {}
+    ///         Err(TrySendError::Full(_record)) => eprintln!("a click is lost"),
+    ///         Err(TrySendError::Refused(error)) => return Err(error),
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`TrySendError`].
+    pub fn try_send(&self, record: ProducerRecord) -> std::result::Result<Delivery, TrySendError> {
+        let permits = self.permits(self.size_of(&record)?);
+        match self.room.clone().try_acquire_many_owned(permits) {
+            Ok(room) => Ok(self.accept(record, Some(room))?),
+            Err(_) => Err(TrySendError::Full(Box::new(record))),
+        }
+    }
+
+    /// What the producer has done so far, and how full its buffer is.
+    #[must_use]
+    pub fn metrics(&self) -> ProducerMetrics {
+        ProducerMetrics {
+            buffered_bytes: self.room_total - self.room.available_permits(),
+            ..self.sender.metrics()
+        }
     }
 
     /// Sends records and waits for all their results, which are in the order of the records. If the
@@ -307,34 +324,22 @@ impl<E: Env> Producer<E> {
         results.into_iter().chain(refused).collect()
     }
 
-    async fn accept(
+    fn accept(
         &self,
         record: ProducerRecord,
-        transaction: Option<Failure>,
+        room: Option<OwnedSemaphorePermit>,
     ) -> Result<Delivery> {
-        let room = self.reserve(self.size_of(&record)?).await;
-        let (answer, receiver) = oneshot::channel();
-        let timestamp = record.timestamp.unwrap_or(self.env.clock().wall().into());
-        let accepted = Accepted {
+        let clock = self.env.clock();
+        self.sender.accept(Accepted {
+            timestamp: record.timestamp.unwrap_or_else(|| clock.wall().into()),
             record,
-            timestamp,
-            waiter: Waiter {
-                answer: Some(answer),
-                _room: room,
-                transaction,
-            },
-            at: self.env.clock().mono(),
-        };
-        self.command(Command::Record(accepted)).await?;
-        Ok(Delivery { answer: receiver })
+            room,
+            at: clock.mono(),
+        })
     }
 
-    /// Passes the records to the task in groups. Only the last record gets a [`Delivery`].
-    async fn accept_all(
-        &self,
-        records: Vec<ProducerRecord>,
-        transaction: &Failure,
-    ) -> Result<Option<Delivery>> {
+    /// Accepts the records in groups. Returns the delivery of the last one.
+    async fn accept_all(&self, records: Vec<ProducerRecord>) -> Result<Option<Delivery>> {
         let mut records = records.into_iter();
         let mut delivery = None;
         while records.len() > 0 {
@@ -346,24 +351,16 @@ impl<E: Env> Producer<E> {
                     break;
                 }
             }
-            let room = self.reserve(bytes).await;
+            let mut room = self.reserve(bytes).await;
             let (at, now) = (self.env.clock().mono(), self.env.clock().wall().into());
-            let accept = |record: ProducerRecord| Accepted {
+            let accept = |(number, record): (usize, ProducerRecord)| Accepted {
                 timestamp: record.timestamp.unwrap_or(now),
                 record,
-                waiter: Waiter {
-                    answer: None,
-                    _room: None,
-                    transaction: Some(transaction.clone()),
-                },
+                room: room.take_if(|_| number == count),
                 at,
             };
-            let mut group: Vec<Accepted> = records.by_ref().take(count).map(accept).collect();
-            let (answer, receiver) = oneshot::channel();
-            let last = &mut group.last_mut().expect("a group has a record").waiter;
-            (last.answer, last._room) = (Some(answer), room);
-            self.command(Command::Records(group)).await?;
-            delivery = Some(Delivery { answer: receiver });
+            let mut group = (1..=count).zip(records.by_ref()).map(accept);
+            delivery = self.sender.accept_all(&mut group)?;
         }
         Ok(delivery)
     }
@@ -383,16 +380,15 @@ impl<E: Env> Producer<E> {
     }
 
     async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let permits = bytes.min(self.room_total) as u32;
-        self.room.clone().acquire_many_owned(permits).await.ok()
+        self.room
+            .clone()
+            .acquire_many_owned(self.permits(bytes))
+            .await
+            .ok()
     }
 
-    async fn command(&self, command: Command) -> Result<()> {
-        let sent = self.commands.send(command).await;
-        sent.map_err(|_| Error::Closed {
-            peer: "the producer".to_owned(),
-            sent: false,
-        })
+    fn permits(&self, bytes: usize) -> u32 {
+        bytes.min(self.room_total) as u32
     }
 
     /// Sends all accepted records without lingering, and waits for their results. Cancel safe.
@@ -400,16 +396,18 @@ impl<E: Env> Producer<E> {
     /// # Errors
     /// [`Error::Timeout`] if this takes longer than `timeout`. The records are still delivered.
     pub async fn flush(&self, timeout: Duration) -> Result<()> {
-        let deadline = self.env.clock().mono().after(timeout);
-        match race(self.flushed(), self.env.clock().sleep_until(deadline)).await {
-            Either::First(()) => Ok(()),
-            Either::Second(()) => Err(Error::timeout("flushing the producer", true)),
-        }
+        within(
+            &self.env,
+            timeout,
+            "flushing the producer",
+            self.flushed().map(Ok),
+        )
+        .await
     }
 
     async fn flushed(&self) {
         let (done, wait) = oneshot::channel();
-        if self.commands.send(Command::Flush(done)).await.is_ok() {
+        if self.sender.command(Command::Flush(done)).is_ok() {
             // The task ends only when all records have a result.
             let _ = wait.await;
         }
@@ -423,11 +421,19 @@ impl<E: Env> Producer<E> {
     pub async fn close(self, timeout: Duration) -> Result<()> {
         use env::Task;
         let flushed = self.flush(timeout).await;
-        drop(self.commands);
+        drop(self.sender);
         if flushed.is_err() {
             self.task.abort();
         }
         self.task.ended().await;
         flushed
+    }
+}
+
+/// The producer's task was aborted, or the runtime is shutting down.
+fn producer_ended(sent: bool) -> Error {
+    Error::Closed {
+        peer: "the producer".to_owned(),
+        sent,
     }
 }

@@ -5,6 +5,8 @@
 //! * A batch gets its sequence when it is first sent, and keeps it in all tries, so the broker
 //!   recognises it. At most five batches of a partition are in flight, because a broker remembers
 //!   only five.
+//! * The first batch of an epoch is in flight alone. A broker that does not know the producer accepts any sequence. If
+//!   it refused the first batch, because it has not loaded a new partition yet, it could accept the second one.
 //! * After a temporary error, the partition sends nothing until no batch is in flight. Then the
 //!   failed batches are sent again in their old order.
 //! * If a batch fails permanently, its sequence is missing, and the broker would refuse all later
@@ -18,42 +20,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use records::layout::{CRC_AT, compute_crc};
-use records::{BatchBuilder, BatchHeader};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use records::{BatchBuilder, BatchHeader, Codec};
 use types::{ErrorCode, Mono, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant};
 
-use super::{Acks, Delivered, DeliveryError, Failure, ProducerOptions, ProducerRecord};
+use super::delivery::{Fate, Waiters};
+use super::{Accepted, Acks, Delivery, DeliveryError, Failure, ProducerOptions};
 use crate::metadata::TopicPartition;
+use crate::metrics::ProducerMetrics;
 use crate::{Error, Outcome};
 
-/// The result channel of a record, and its share of the buffer.
-#[derive(Debug)]
-pub(super) struct Waiter {
-    /// `None` if nobody waits for the result of this record.
-    pub answer: Option<oneshot::Sender<Result<Delivered, DeliveryError>>>,
-    /// Released when the waiter is dropped.
-    pub _room: Option<OwnedSemaphorePermit>,
-    /// A record that fails makes its transaction fail.
-    pub transaction: Option<Failure>,
-}
-
-impl Waiter {
-    pub fn fail(self, outcome: Outcome, error: Error) {
-        if let Some(failure) = &self.transaction {
-            failure.get_or_init(|| error.clone());
-        }
-        self.finish(Err(DeliveryError { outcome, error }));
-    }
-
-    fn finish(self, result: Result<Delivered, DeliveryError>) {
-        if let Some(answer) = self.answer {
-            // The caller may have dropped the receiver.
-            let _ = answer.send(result);
-        }
-    }
-}
+/// So many of the next batches of a partition are compressed ahead.
+const COMPRESSED_AHEAD: usize = 5;
 
 /// The producer id, epoch and sequence with which a batch was first sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +46,10 @@ struct Stamp {
 struct Batch {
     /// The number of the batch in its partition.
     number: u64,
+    /// The records until they are compressed or first sent. Then they are in `bytes`.
+    builder: Option<BatchBuilder>,
     bytes: Bytes,
-    waiters: Vec<(TimestampMs, Waiter)>,
+    waiters: Waiters,
     deadline: Mono,
     stamp: Option<Stamp>,
     /// Whether one of the tries may have written it.
@@ -79,7 +60,7 @@ struct Batch {
 #[derive(Debug)]
 struct Open {
     builder: BatchBuilder,
-    waiters: Vec<(TimestampMs, Waiter)>,
+    waiters: Waiters,
     due: Mono,
     deadline: Mono,
 }
@@ -95,11 +76,13 @@ struct Queue {
     identity: Option<(ProducerId, ProducerEpoch)>,
     next_sequence: i32,
     next_number: u64,
+    /// The size of the last batch before compression. The next one reserves as much.
+    last_bytes: usize,
     /// A batch must be sent again, after all batches in flight have a result.
     draining: bool,
     /// A sequence is missing, so the partition needs a new epoch.
     broken: bool,
-    /// Whether a batch was written.
+    /// Whether a batch was written with this epoch.
     has_written: bool,
     not_before: Mono,
     tries: u32,
@@ -122,9 +105,13 @@ pub(super) enum Failed {
 #[derive(Debug)]
 pub(super) struct Queues {
     options: ProducerOptions,
+    pub metrics: ProducerMetrics,
+    /// Whether a batch was opened or closed since [`Queues::take_news`].
+    has_news: bool,
     identity: Option<ProducerId>,
     /// Set if the producer is transactional.
     transaction_epoch: Option<ProducerEpoch>,
+    transaction_failure: Option<Failure>,
     partitions: BTreeMap<TopicPartition, Queue>,
     /// Records without a result.
     pending: usize,
@@ -138,6 +125,9 @@ impl Queues {
     pub fn new(options: ProducerOptions) -> Queues {
         Queues {
             options,
+            metrics: ProducerMetrics::default(),
+            has_news: false,
+            transaction_failure: None,
             identity: None,
             transaction_epoch: None,
             partitions: BTreeMap::new(),
@@ -163,7 +153,8 @@ impl Queues {
     }
 
     /// Records belong to a transaction from now on. With a new epoch, sequences start from 0.
-    pub fn begin(&mut self, id: ProducerId, epoch: ProducerEpoch) {
+    pub fn begin(&mut self, id: ProducerId, epoch: ProducerEpoch, failure: Failure) {
+        self.transaction_failure = Some(failure);
         assert_eq!(self.pending, 0, "the transaction before has ended");
         if (self.identity, self.transaction_epoch) != (Some(id), Some(epoch)) {
             self.partitions.clear();
@@ -180,42 +171,69 @@ impl Queues {
             .map(|(at, _)| at)
     }
 
-    pub fn push(
-        &mut self,
-        at: &TopicPartition,
-        record: &ProducerRecord,
-        timestamp: TimestampMs,
-        waiter: Waiter,
-        accepted: Mono,
-        now: Mono,
-    ) {
-        if !self.partitions.contains_key(at) {
-            self.partitions.insert(at.clone(), Queue::default());
-        }
-        let queue = self.partitions.get_mut(at).expect("it was just inserted");
+    pub fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
+    }
+
+    pub fn push(&mut self, partition: i32, accepted: Accepted) -> Delivery {
+        let Accepted {
+            record,
+            timestamp,
+            room,
+            at,
+        } = accepted;
+        let queue = self
+            .partitions
+            .entry(TopicPartition::new(record.topic, partition))
+            .or_default();
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        if let Some(open) = &queue.open {
-            let size = open
-                .builder
-                .size_with(timestamp, key, value, &record.headers);
-            if size > self.options.batch_bytes {
-                queue.seal();
-            }
-        }
-        let open = queue.open.get_or_insert_with(|| Open {
-            builder: BatchBuilder::new(self.options.codec)
-                .level(self.options.compression_level)
-                .transactional(self.transaction_epoch.is_some()),
-            waiters: Vec::new(),
-            due: now.after(self.options.linger),
-            deadline: (accepted.max(self.paused_until)).after(self.options.delivery_timeout),
-        });
-        open.builder.append(timestamp, key, value, &record.headers);
-        open.waiters.push((timestamp, waiter));
-        if open.builder.size() >= self.options.batch_bytes {
+        let size = |open: &Open| (open.builder).size_with(timestamp, key, value, &record.headers);
+        if queue
+            .open
+            .as_ref()
+            .is_some_and(|open| size(open) > self.options.batch_bytes)
+        {
             queue.seal();
         }
+        self.has_news |= queue.open.is_none();
+        let capacity = queue.last_bytes.min(self.options.batch_bytes);
+        let open = queue.open.get_or_insert_with(|| Open {
+            builder: BatchBuilder::with_capacity(self.options.codec, capacity)
+                .level(self.options.compression_level)
+                .transactional(self.transaction_epoch.is_some()),
+            waiters: Waiters::new(self.transaction_failure.clone()),
+            due: at.after(self.options.linger),
+            deadline: (at.max(self.paused_until)).after(self.options.delivery_timeout),
+        });
+        open.builder.append(timestamp, key, value, &record.headers);
+        let delivery = open.waiters.add(timestamp, room);
+        if open.builder.size() >= self.options.batch_bytes {
+            queue.seal();
+            self.has_news = true;
+        }
         self.pending += 1;
+        delivery
+    }
+
+    /// Takes the records of the full batches that are sent next, by partition and number of the batch. Until
+    /// [`Queues::put_compressed`] has got each, only `push` may be called.
+    pub fn take_uncompressed(&mut self) -> Vec<(TopicPartition, u64, BatchBuilder)> {
+        let mut taken = Vec::new();
+        if self.options.codec != Codec::None {
+            for (at, queue) in &mut self.partitions {
+                let next = queue.ready.iter_mut().take(COMPRESSED_AHEAD);
+                taken.extend(
+                    next.filter_map(|it| Some((at.clone(), it.number, it.builder.take()?))),
+                );
+            }
+        }
+        taken
+    }
+
+    pub fn put_compressed(&mut self, at: &TopicPartition, number: u64, bytes: Bytes) {
+        let queue = self.partitions.get_mut(at).expect("it has a batch");
+        let batch = queue.ready.iter_mut().find(|it| it.number == number);
+        batch.expect("the batch has not moved").bytes = bytes;
     }
 
     /// The partitions that can send a batch now. Those that waited longest come first. With
@@ -229,7 +247,7 @@ impl Queues {
         let mut settled = 0;
         for (at, queue) in &mut self.partitions {
             if queue.in_flight.is_empty() {
-                settled += queue.settle(self.identity);
+                settled += queue.settle(self.identity, &mut self.metrics);
             }
             if queue.draining || now < queue.not_before {
                 continue;
@@ -247,12 +265,14 @@ impl Queues {
         found
     }
 
-    /// The size of the next batch. If it is not full yet, the size before compression.
+    /// The size of the next batch. If it is not compressed yet, the size before compression.
     pub fn next_size(&self, at: &TopicPartition) -> usize {
         self.partitions
             .get(at)
             .map_or(0, |queue| match queue.ready.front() {
-                Some(batch) => batch.bytes.len(),
+                Some(batch) => {
+                    (batch.builder.as_ref()).map_or(batch.bytes.len(), BatchBuilder::size)
+                }
                 None => queue.open.as_ref().map_or(0, |open| open.builder.size()),
             })
     }
@@ -263,13 +283,9 @@ impl Queues {
     pub fn start(&mut self, at: &TopicPartition, node: i32) -> Option<Outgoing> {
         let identity = self.identity;
         let queue = self.partitions.get_mut(at)?;
-        // A broker often refuses the first batch of a transaction for a moment. If it does not
-        // know the producer yet, it may then accept the second one.
-        let is_first = self.transaction_epoch.is_some() && !queue.has_written;
-        let in_flight_max = if is_first {
-            1
-        } else {
-            self.options.in_flight_max
+        let in_flight_max = match queue.has_written {
+            true => self.options.in_flight_max,
+            false => 1,
         };
         if !queue.in_flight.is_empty()
             && (queue.in_flight_at != node || queue.in_flight.len() >= in_flight_max)
@@ -285,14 +301,20 @@ impl Queues {
             let first_epoch = self.transaction_epoch.unwrap_or(ProducerEpoch(0));
             let (id, epoch) = *queue.identity.get_or_insert((id, first_epoch));
             let sequence = Sequence(queue.next_sequence);
-            queue.next_sequence = sequence.plus(batch.waiters.len() as i32).0;
+            queue.next_sequence = sequence.plus(batch.waiters.count() as i32).0;
             let stamp = Stamp {
                 id,
                 epoch,
                 sequence,
             };
-            batch.bytes = restamp(&batch.bytes, stamp);
+            match &mut batch.builder {
+                Some(builder) => builder.set_producer(id, epoch, sequence),
+                None => batch.bytes = restamp(std::mem::take(&mut batch.bytes), stamp),
+            }
             batch.stamp = Some(stamp);
+        }
+        if let Some(builder) = batch.builder.take() {
+            batch.bytes = builder.build();
         }
         let outgoing = Outgoing {
             number: batch.number,
@@ -307,6 +329,7 @@ impl Queues {
     /// A broker takes no request before `until`, because of a quota.
     pub fn throttled(&mut self, now: Mono, until: Mono) {
         self.was_throttled = true;
+        self.metrics.throttle_time += until.since(now);
         let from = self.paused_until.max(now);
         if self.options.is_patient && until > from {
             self.paused_until = until;
@@ -341,15 +364,16 @@ impl Queues {
         };
         queue.tries = 0;
         queue.has_written = true;
-        self.pending -= batch.waiters.len();
-        for ((timestamp, waiter), i) in batch.waiters.into_iter().zip(0..) {
-            waiter.finish(Ok(Delivered {
-                partition: at.partition,
-                offset: base_offset.map(|base| base.plus(i)),
-                timestamp: append_time.unwrap_or(timestamp),
-                was_throttled: self.was_throttled,
-            }));
-        }
+        self.pending -= batch.waiters.count();
+        self.metrics.delivered_records += batch.waiters.count() as u64;
+        self.metrics.delivered_batches += 1;
+        self.metrics.delivered_bytes += batch.bytes.len() as u64;
+        batch.waiters.finish(Fate::Written {
+            partition: at.partition,
+            base_offset,
+            append_time,
+            was_throttled: self.was_throttled,
+        });
     }
 
     /// A try failed. `pause_ms` returns the pause before the next one, for a number of tries.
@@ -404,11 +428,12 @@ impl Queues {
             queue.tries += 1;
             queue.not_before = now.after_ms(pause);
             queue.requeue(batch);
+            self.metrics.retries += 1;
             return Failed::Again;
         }
         queue.broken |= batch.stamp.is_some();
-        self.pending -= batch.waiters.len();
-        fail(batch, error);
+        self.pending -= batch.waiters.count();
+        fail(&mut self.metrics, batch, error);
         Failed::ForGood
     }
 
@@ -426,20 +451,19 @@ impl Queues {
         at: &TopicPartition,
         number: u64,
         code: ErrorCode,
-        messages: &BTreeMap<usize, String>,
+        messages: &BTreeMap<u32, String>,
     ) {
         let Some((queue, batch)) = self.take_in_flight(at, number) else {
             return;
         };
         queue.broken |= batch.stamp.is_some();
-        self.pending -= batch.waiters.len();
-        fail_each(batch, |index| {
-            let message = match messages.get(&index) {
-                Some(message) => message,
-                None => "The broker refused another record of the same batch.",
-            };
-            Error::server_with(code, Some(message))
-        });
+        self.pending -= batch.waiters.count();
+        let error = |message: &str| Error::server_with(code, Some(message));
+        let own = messages
+            .iter()
+            .map(|(index, message)| (*index, error(message)));
+        let others = error("The broker refused another record of the same batch.");
+        fail_each(&mut self.metrics, batch, others, own.collect());
     }
 
     fn take_in_flight(&mut self, at: &TopicPartition, number: u64) -> Option<(&mut Queue, Batch)> {
@@ -461,10 +485,10 @@ impl Queues {
                     break;
                 };
                 queue.broken |= batch.stamp.is_some();
-                self.pending -= batch.waiters.len();
+                self.pending -= batch.waiters.count();
                 let late = || Error::timeout(format!("delivery to {at}"), false);
                 let error = batch.failed.clone().unwrap_or_else(late);
-                fail(batch, error);
+                fail(&mut self.metrics, batch, error);
             }
         }
     }
@@ -478,8 +502,8 @@ impl Queues {
             queue.seal();
             for batch in std::mem::take(&mut queue.ready) {
                 queue.broken |= batch.stamp.is_some();
-                self.pending -= batch.waiters.len();
-                fail(batch, error.clone());
+                self.pending -= batch.waiters.count();
+                fail(&mut self.metrics, batch, error.clone());
             }
         }
     }
@@ -521,9 +545,11 @@ impl Queue {
         };
         let number = self.next_number;
         self.next_number += 1;
+        self.last_bytes = open.builder.size();
         self.ready.push_back(Batch {
             number,
-            bytes: open.builder.build(),
+            builder: Some(open.builder),
+            bytes: Bytes::new(),
             waiters: open.waiters,
             deadline: open.deadline,
             stamp: None,
@@ -543,12 +569,12 @@ impl Queue {
 
     /// Called when no batch is in flight. Starts a new epoch if one is needed. Returns the number
     /// of failed records.
-    fn settle(&mut self, producer_id: Option<ProducerId>) -> usize {
+    fn settle(&mut self, producer_id: Option<ProducerId>, metrics: &mut ProducerMetrics) -> usize {
         self.draining = false;
         if !self.broken {
             return 0;
         }
-        self.broken = false;
+        (self.broken, self.has_written) = (false, false);
         self.identity = match self.identity {
             Some((id, epoch)) if epoch.0 < i16::MAX => Some((id, ProducerEpoch(epoch.0 + 1))),
             // The epochs are used up, after 32,767 refused batches. Start with a new producer id,
@@ -565,10 +591,10 @@ impl Queue {
         let mut failed = 0;
         for mut batch in std::mem::take(&mut self.ready) {
             if batch.maybe_written {
-                failed += batch.waiters.len();
+                failed += batch.waiters.count();
                 let unknown = || Error::server(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
                 let error = batch.failed.clone().unwrap_or_else(unknown);
-                fail(batch, error);
+                fail(metrics, batch, error);
             } else {
                 batch.stamp = None;
                 self.ready.push_back(batch);
@@ -598,33 +624,32 @@ fn maybe_written(error: &Error, acks_all: bool) -> bool {
         || (acks_all && while_waiting)
 }
 
-fn fail(batch: Batch, error: Error) {
-    fail_each(batch, |_| error.clone());
+fn fail(metrics: &mut ProducerMetrics, batch: Batch, error: Error) {
+    fail_each(metrics, batch, error, BTreeMap::new());
 }
 
-/// Fails each record with its own error. `error` gets the index of the record.
-fn fail_each(batch: Batch, error: impl Fn(usize) -> Error) {
+/// `own` has the errors of single records, by their index. The others get `error`.
+fn fail_each(metrics: &mut ProducerMetrics, batch: Batch, error: Error, own: BTreeMap<u32, Error>) {
+    metrics.failed_records += batch.waiters.count() as u64;
     let outcome = if batch.maybe_written {
         Outcome::Unknown
     } else {
         Outcome::NotDone
     };
-    for (index, (_, waiter)) in batch.waiters.into_iter().enumerate() {
-        waiter.fail(outcome, error(index));
-    }
+    (batch.waiters).finish(Fate::Failed(DeliveryError { outcome, error }, own));
 }
 
 /// The same batch with another producer id, epoch and sequence.
-fn restamp(batch: &Bytes, stamp: Stamp) -> Bytes {
-    let mut header = BatchHeader::parse(batch).expect("a batch that this process built");
+fn restamp(batch: Bytes, stamp: Stamp) -> Bytes {
+    let mut header = BatchHeader::parse(&batch).expect("a batch that this process built");
     header.producer_id = stamp.id;
     header.producer_epoch = stamp.epoch;
     header.base_sequence = stamp.sequence;
-    let mut bytes = batch.to_vec();
+    let mut bytes = BytesMut::from(batch);
     header.write(&mut bytes);
     let crc = compute_crc(&bytes);
     bytes[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
-    Bytes::from(bytes)
+    bytes.freeze()
 }
 
 #[cfg(test)]

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use proptest::prelude::*;
-use records::{Batch as RecordBatch, Codec};
+use records::Batch as RecordBatch;
 
 use super::*;
+use crate::{Delivered, ProducerRecord};
 
-type Answer = oneshot::Receiver<Result<Delivered, DeliveryError>>;
+fn result(delivery: &mut Delivery) -> Option<Result<Delivered, DeliveryError>> {
+    delivery.now_or_never()
+}
 
 fn options() -> ProducerOptions {
     ProducerOptions {
@@ -17,20 +21,23 @@ fn options() -> ProducerOptions {
     }
 }
 
+/// Lets several batches be in flight, as after a first one that was written.
+fn skip_first_batch(queues: &mut Queues) {
+    queues.partitions.entry(at()).or_default().has_written = true;
+}
+
 fn at() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
-fn push(queues: &mut Queues, value: u32, now: Mono) -> Answer {
-    let (answer, receiver) = oneshot::channel();
-    let waiter = Waiter {
-        transaction: None,
-        answer: Some(answer),
-        _room: None,
+fn push(queues: &mut Queues, value: u32, now: Mono) -> Delivery {
+    let accepted = Accepted {
+        record: ProducerRecord::new("t", value.to_be_bytes().to_vec()),
+        timestamp: TimestampMs(1),
+        room: None,
+        at: now,
     };
-    let record = ProducerRecord::new("t", value.to_be_bytes().to_vec());
-    queues.push(&at(), &record, TimestampMs(1), waiter, now, now);
-    receiver
+    queues.push(0, accepted)
 }
 
 fn send(queues: &mut Queues, now: Mono) -> Option<Outgoing> {
@@ -52,8 +59,9 @@ fn refused(queues: &mut Queues, number: u64, code: ErrorCode) -> Failed {
 #[test]
 fn a_retry_waits_for_what_is_in_flight_and_keeps_order_and_sequences() {
     let mut queues = Queues::new(options());
+    skip_first_batch(&mut queues);
     let now = Mono(0);
-    let mut answers: Vec<Answer> = Vec::new();
+    let mut answers: Vec<Delivery> = Vec::new();
     answers.push(push(&mut queues, 0, now));
     assert!(send(&mut queues, now).is_none(), "no identity yet");
     assert!(queues.wants_identity());
@@ -78,14 +86,32 @@ fn a_retry_waits_for_what_is_in_flight_and_keeps_order_and_sequences() {
     }
     assert_eq!(queues.pending(), 0);
     for (mut answer, offset) in answers.into_iter().zip(10..) {
-        let delivered = answer.try_recv().unwrap().unwrap();
+        let delivered = result(&mut answer).unwrap().unwrap();
         assert_eq!(delivered.offset, Some(Offset(offset)));
     }
 }
 
 #[test]
+fn the_first_batch_is_in_flight_alone() {
+    let (mut queues, now) = (Queues::new(options()), Mono(0));
+    queues.set_identity(ProducerId(7));
+    drop(push(&mut queues, 0, now));
+    let first = send(&mut queues, now).unwrap();
+    drop(push(&mut queues, 1, now));
+    assert_eq!(send(&mut queues, now), None);
+    refused(&mut queues, first.number, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(send(&mut queues, now), Some(first.clone()));
+    assert_eq!(send(&mut queues, now), None);
+    queues.succeeded(&at(), first.number, Some(Offset(0)), None);
+    assert_eq!(header(&send(&mut queues, now).unwrap()), (0, 1));
+    drop(push(&mut queues, 2, now));
+    assert_eq!(header(&send(&mut queues, now).unwrap()), (0, 2));
+}
+
+#[test]
 fn a_lost_sequence_starts_a_new_epoch() {
     let mut queues = Queues::new(options());
+    skip_first_batch(&mut queues);
     let now = Mono(0);
     queues.set_identity(ProducerId(7));
     let mut lost = push(&mut queues, 0, now);
@@ -94,14 +120,14 @@ fn a_lost_sequence_starts_a_new_epoch() {
     let second = send(&mut queues, now).unwrap();
     let code = ErrorCode::MESSAGE_TOO_LARGE;
     assert_eq!(refused(&mut queues, first.number, code), Failed::ForGood);
-    let error = lost.try_recv().unwrap().unwrap_err();
+    let error = result(&mut lost).unwrap().unwrap_err();
     assert_eq!(error.outcome, Outcome::NotDone);
     let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
     assert_eq!(refused(&mut queues, second.number, code), Failed::Again);
     let again = send(&mut queues, now).unwrap();
     assert_eq!((again.number, header(&again)), (second.number, (1, 0)));
     queues.succeeded(&at(), again.number, Some(Offset(0)), None);
-    assert!(kept.try_recv().unwrap().is_ok());
+    assert!(result(&mut kept).unwrap().is_ok());
 }
 
 #[test]
@@ -112,7 +138,7 @@ fn a_sequence_error_out_of_the_blue_is_reported() {
     let first = send(&mut queues, Mono(0)).unwrap();
     let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
     assert_eq!(refused(&mut queues, first.number, code), Failed::ForGood);
-    let error = answer.try_recv().unwrap().unwrap_err();
+    let error = result(&mut answer).unwrap().unwrap_err();
     assert_eq!(error.outcome, Outcome::NotDone);
     assert_eq!(error.error.code(), Some(code));
 }
@@ -120,6 +146,7 @@ fn a_sequence_error_out_of_the_blue_is_reported() {
 #[test]
 fn what_may_be_written_is_not_sent_under_another_epoch() {
     let mut queues = Queues::new(options());
+    skip_first_batch(&mut queues);
     queues.set_identity(ProducerId(7));
     let _lost = push(&mut queues, 0, Mono(0));
     let first = send(&mut queues, Mono(0)).unwrap();
@@ -133,7 +160,7 @@ fn what_may_be_written_is_not_sent_under_another_epoch() {
     assert_eq!(again, Failed::Again);
     refused(&mut queues, first.number, ErrorCode::MESSAGE_TOO_LARGE);
     assert!(send(&mut queues, Mono(0)).is_none());
-    let error = unknown.try_recv().unwrap().unwrap_err();
+    let error = result(&mut unknown).unwrap().unwrap_err();
     assert_eq!(error.outcome, Outcome::Unknown);
     assert_eq!(queues.pending(), 0);
 }
@@ -145,9 +172,9 @@ fn records_expire() {
     let end = Mono(0).after_ms(10_000);
     assert_eq!(queues.wake(Mono(1)), Some(end));
     queues.expire(Mono(end.0 - 1));
-    assert!(answer.try_recv().is_err());
+    assert!(result(&mut answer).is_none());
     queues.expire(end);
-    let error = answer.try_recv().unwrap().unwrap_err();
+    let error = result(&mut answer).unwrap().unwrap_err();
     assert_eq!(error.outcome, Outcome::NotDone);
     assert!(matches!(error.error, Error::Timeout { sent: false, .. }));
     assert_eq!(queues.wake(end), None);
@@ -161,7 +188,8 @@ fn sequences_wrap_and_large_batches_are_cut() {
         ..options()
     });
     queues.set_identity(ProducerId(7));
-    let answers: Vec<Answer> = (0..40).map(|v| push(&mut queues, v, Mono(0))).collect();
+    let answers: Vec<Delivery> = (0..40).map(|v| push(&mut queues, v, Mono(0))).collect();
+    skip_first_batch(&mut queues);
     queues.partitions.get_mut(&at()).unwrap().next_sequence = i32::MAX - 1;
     let first = send(&mut queues, Mono(0)).unwrap();
     let second = send(&mut queues, Mono(0)).unwrap();
@@ -203,6 +231,10 @@ impl Broker {
             (self.epoch, self.next) = (epoch, 0);
             self.window.clear();
         }
+        // Like Apache Kafka, it accepts any sequence from a producer that it does not know.
+        if self.log.is_empty() {
+            self.next = first;
+        }
         let twin = self
             .window
             .iter()
@@ -242,7 +274,7 @@ fn random_faults(moves: &[u8]) -> Result<(), TestCaseError> {
         forgetful: moves[0].is_multiple_of(4),
         ..Broker::default()
     };
-    let mut answers: Vec<Answer> = Vec::new();
+    let mut answers: Vec<Delivery> = Vec::new();
     let mut wire: VecDeque<Outgoing> = VecDeque::new();
     let mut late: Vec<Outgoing> = Vec::new();
     let mut now = Mono(0);
@@ -316,7 +348,7 @@ fn random_faults(moves: &[u8]) -> Result<(), TestCaseError> {
     let mut last = -1;
     for (value, mut answer) in (0u32..).zip(answers) {
         let times = broker.log.iter().filter(|v| **v == value).count();
-        match answer.try_recv().expect("an outcome") {
+        match result(&mut answer).expect("an outcome") {
             Ok(delivered) => {
                 let offset = delivered.offset.expect("an offset").0;
                 prop_assert_eq!(times, 1);
@@ -376,7 +408,7 @@ fn a_record_that_the_broker_refuses_is_named_and_the_others_are_not_blamed() {
     let messages = BTreeMap::from([(1, "no key".to_owned())]);
     queues.refused(&at(), sent.number, ErrorCode::INVALID_RECORD, &messages);
     let errors = answers.each_mut().map(|answer| {
-        let error = answer.try_recv().unwrap().unwrap_err();
+        let error = result(answer).unwrap().unwrap_err();
         assert_eq!(error.outcome, Outcome::NotDone);
         error.to_string()
     });
@@ -400,8 +432,8 @@ fn the_wait_for_a_quota_does_not_count_if_the_options_say_so() {
         // Waits that overlap count once.
         queues.throttled(seconds(2), seconds(61));
         queues.expire(seconds(end - 1));
-        assert!(answer.try_recv().is_err(), "it still waits");
+        assert!(result(&mut answer).is_none(), "it still waits");
         queues.expire(seconds(end));
-        assert!(answer.try_recv().unwrap().is_err());
+        assert!(result(&mut answer).unwrap().is_err());
     }
 }

@@ -26,20 +26,21 @@
 //! that a poll returns. It does not renew locks. The group's settings on the broker decide where a
 //! new group starts, and whether it reads aborted transactions.
 
+mod fetcher;
 mod membership;
 mod session;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::{Clock, Env, race};
+use futures_util::future::BoxFuture;
 use protocol::Str;
-use types::{ErrorCode, Mono};
 
+use self::fetcher::Fetcher;
 use self::membership::Membership;
-use self::session::{Partitions, Session};
-use crate::cluster::{Cluster, QUIET_TRIES, Topics};
-use crate::{ClientOptions, ConsumerRecord, Error, Result, TopicPartition};
+use crate::cluster::Cluster;
+use crate::options::within;
+use crate::{ClientOptions, ConsumerRecord, Error, Result};
 
 /// Options of a share consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,19 +93,16 @@ pub enum Acknowledgement {
 /// A member of a share group.
 pub struct ShareConsumer<E: Env> {
     cluster: Cluster<E>,
-    options: ShareOptions,
-    topics: Vec<Str>,
+    fetch_wait: Duration,
     membership: Membership,
-    /// By broker. Only the session of `last_leader` can hold records.
-    sessions: BTreeMap<i32, Session<E>>,
-    last_leader: i32,
-    /// Fetches in a row that returned no record.
-    empty_fetches: usize,
-    metadata_not_before: Mono,
-    /// Polls in a row that met a temporary error.
-    tries: u32,
+    /// Empty while a commit or a fetch has it. These are kept, so that the next call continues a cancelled one.
+    fetcher: Option<Box<Fetcher<E>>>,
+    commit: Option<Running<E, ()>>,
+    fetch: Option<Running<E, Vec<ShareRecord>>>,
     trouble: Option<Error>,
 }
+
+type Running<E, T> = BoxFuture<'static, (Box<Fetcher<E>>, Result<T>)>;
 
 impl<E: Env> ShareConsumer<E> {
     /// Joins the group in a background task.
@@ -122,17 +120,17 @@ impl<E: Env> ShareConsumer<E> {
             let text = "a share consumer needs a group id and at least one topic";
             return Err(Error::Invalid(text.to_owned()));
         }
-        let cluster = Cluster::new(env, client);
+        let (cluster, fetch_wait) = (Cluster::new(env, client.clone()), options.fetch_wait);
+        let membership = Membership::join(cluster.fork(), options.group_id.clone(), topics.clone());
+        let member_id = membership.member_id().clone();
+        let fetcher = Fetcher::new(Cluster::new(env, client), options, topics, member_id);
         Ok(ShareConsumer {
-            membership: Membership::join(cluster.fork(), options.group_id.clone(), topics.clone()),
             cluster,
-            options,
-            topics,
-            sessions: BTreeMap::new(),
-            last_leader: -1,
-            empty_fetches: 0,
-            metadata_not_before: Mono(0),
-            tries: 0,
+            fetch_wait,
+            membership,
+            fetcher: Some(Box::new(fetcher)),
+            commit: None,
+            fetch: None,
             trouble: None,
         })
     }
@@ -141,29 +139,30 @@ impl<E: Env> ShareConsumer<E> {
     /// more, because they do not cut a batch.
     ///
     /// An empty result does not mean that the queue is empty. The next poll asks the next leader,
-    /// or tries again after a temporary error. If a poll is cancelled, the broker releases the
-    /// records that it has locked for that poll.
+    /// or tries again after a temporary error. If a poll is cancelled, the next one continues it, with the earlier
+    /// `records_max`. Its records stay locked meanwhile.
     ///
     /// # Errors
     /// The commit failed, the consumer cannot join the group, or it cannot read a topic.
     pub async fn poll(&mut self, records_max: usize) -> Result<Vec<ShareRecord>> {
         self.commit().await?;
         let assigned = self.membership.assignment()?;
-        if assigned.is_empty() {
-            let until = self.cluster.now().after(self.options.fetch_wait);
+        if let Some(mut fetcher) = self.fetcher.take_if(|_| !assigned.is_empty()) {
+            self.fetch = Some(Box::pin(async move {
+                let records = fetcher.poll(&assigned, records_max).await;
+                (fetcher, records)
+            }));
+        }
+        let Some(fetch) = &mut self.fetch else {
+            let until = self.cluster.now().after(self.fetch_wait);
             let waited = self.cluster.env().clock().sleep_until(until);
             race(self.membership.changed(), waited).await;
             return Ok(Vec::new());
-        }
-        let mut records = Vec::new();
-        match self.fetch(&assigned, records_max, &mut records).await {
-            Ok(()) => (self.tries, self.trouble) = (0, None),
-            // The error of a partition comes again, and the records of the others are locked.
-            Err(error) if !records.is_empty() => self.trouble = Some(error),
-            Err(error) if is_temporary(&error) => self.pause(error).await,
-            Err(error) => return Err(error),
-        }
-        Ok(records)
+        };
+        let (fetcher, records) = fetch.await;
+        self.trouble = fetcher.trouble.clone();
+        (self.fetcher, self.fetch) = (Some(fetcher), None);
+        records
     }
 
     /// Notes the outcome of a record of the last poll. The next commit sends it.
@@ -172,8 +171,7 @@ impl<E: Env> ShareConsumer<E> {
     /// The record is not of the last poll, or was committed.
     pub fn acknowledge(&mut self, record: &ShareRecord, outcome: Acknowledgement) -> Result<()> {
         let ConsumerRecord { at, offset, .. } = &record.record;
-        let session = self.sessions.get_mut(&self.last_leader);
-        match session.is_some_and(|it| it.acknowledge(at, *offset, outcome)) {
+        match (self.fetcher.as_mut()).is_some_and(|it| it.acknowledge(&record.record, outcome)) {
             true => Ok(()),
             false => Err(Error::Invalid(format!(
                 "the consumer does not hold offset {offset} of {at}"
@@ -182,17 +180,24 @@ impl<E: Env> ShareConsumer<E> {
     }
 
     /// Sends the acknowledgements, and waits until the broker has stored them. Releases the records
-    /// that were not acknowledged.
+    /// that were not acknowledged. If it is cancelled, the next commit or poll continues it.
     ///
     /// # Errors
     /// A lock has ended, the leader has changed, or it does not answer. The broker can then deliver
     /// the records again. The consumer can still be used.
     pub async fn commit(&mut self) -> Result<()> {
-        let Some(mut session) = self.sessions.remove(&self.last_leader) else {
+        if let Some(mut fetcher) = self.fetcher.take() {
+            self.commit = Some(Box::pin(async move {
+                let committed = fetcher.commit().await;
+                (fetcher, committed)
+            }));
+        }
+        // A fetch starts after a commit, so there is nothing to send while one runs.
+        let Some(commit) = &mut self.commit else {
             return Ok(());
         };
-        let committed = session.commit(self.cluster.deadline()).await?;
-        self.sessions.insert(self.last_leader, session);
+        let (fetcher, committed) = commit.await;
+        (self.fetcher, self.commit) = (Some(fetcher), None);
         committed
     }
 
@@ -209,118 +214,21 @@ impl<E: Env> ShareConsumer<E> {
     /// The commit failed, or the coordinator does not answer.
     pub async fn close(mut self) -> Result<()> {
         let committed = self.commit().await;
-        self.sessions.clear();
+        (self.fetcher, self.fetch) = (None, None);
         committed.and(self.membership.leave(&mut self.cluster).await)
     }
 
-    /// Fetches from the next leader. An error can concern only some of its partitions.
-    async fn fetch(
-        &mut self,
-        assigned: &[types::TopicPartition],
-        records_max: usize,
-        records: &mut Vec<ShareRecord>,
-    ) -> Result<()> {
-        let (leaders, unknown) = self.leaders(assigned).await;
-        self.sessions.retain(|id, _| leaders.contains_key(id));
-        let next = leaders.range(self.last_leader.saturating_add(1)..).next();
-        let Some((&leader, partitions)) = next.or(leaders.first_key_value()) else {
-            return unknown;
-        };
-        // A fetch waits only if the other leaders had no records either.
-        let wait = match self.empty_fetches + 1 >= leaders.len() {
-            true => self.options.fetch_wait / leaders.len() as u32,
-            false => Duration::ZERO,
-        };
-        self.last_leader = leader;
-        let fetched = self.fetch_from(leader, partitions, wait, records_max, records);
-        let fetched = fetched.await;
-        self.empty_fetches = match records.is_empty() {
-            true => self.empty_fetches.saturating_add(1),
-            false => 0,
-        };
-        if fetched.is_err() {
-            for at in partitions.values() {
-                self.cluster.metadata_mut().forget_leader(at);
-            }
-        }
-        fetched.and(unknown)
+    /// As [`ShareConsumer::close`], but gives up after `timeout`.
+    ///
+    /// # Errors
+    /// As [`ShareConsumer::close`], or [`Error::Timeout`].
+    pub async fn close_within(self, timeout: Duration) -> Result<()> {
+        within(
+            &self.cluster.env().clone(),
+            timeout,
+            "closing the consumer",
+            self.close(),
+        )
+        .await
     }
-
-    async fn fetch_from(
-        &mut self,
-        leader: i32,
-        partitions: &Partitions,
-        wait: Duration,
-        records_max: usize,
-        records: &mut Vec<ShareRecord>,
-    ) -> Result<()> {
-        let deadline = self.cluster.request_deadline(self.cluster.deadline());
-        // A session that fails or is cancelled is dropped, which ends its locks.
-        let mut session = match self.sessions.remove(&leader) {
-            Some(session) => session,
-            None => {
-                let member_id = self.membership.member_id();
-                Session::connect(&self.cluster, leader, &self.options, member_id, deadline).await?
-            }
-        };
-        let fetch = session.fetch(partitions, wait, records_max, deadline.after(wait));
-        let (fetched, of_partitions) = fetch.await?;
-        self.sessions.insert(leader, session);
-        *records = fetched;
-        of_partitions
-    }
-
-    /// The assigned partitions by leader, and why a partition is missing among them.
-    async fn leaders(
-        &mut self,
-        assigned: &[types::TopicPartition],
-    ) -> (BTreeMap<i32, Partitions>, Result<()>) {
-        let (leaders, unknown) = self.known_leaders(assigned);
-        if unknown.is_ok() || self.cluster.now() < self.metadata_not_before {
-            return (leaders, unknown);
-        }
-        let deadline = self.cluster.deadline();
-        let refreshed = self.cluster.refresh(Topics::Named(&self.topics), deadline);
-        let refreshed = refreshed.await;
-        self.metadata_not_before = self.cluster.now().after(self.cluster.options().backoff);
-        let (leaders, unknown) = self.known_leaders(assigned);
-        (leaders, refreshed.and(unknown))
-    }
-
-    fn known_leaders(
-        &self,
-        assigned: &[types::TopicPartition],
-    ) -> (BTreeMap<i32, Partitions>, Result<()>) {
-        let metadata = self.cluster.metadata();
-        let (mut leaders, mut unknown) = (BTreeMap::<_, Partitions>::new(), Ok(()));
-        for id in assigned {
-            let Some(name) = metadata.name_of(id.topic_id) else {
-                let code = self.topics.iter().find_map(|it| metadata.topic_error(it));
-                unknown = Err(Error::server(code.unwrap_or(ErrorCode::UNKNOWN_TOPIC_ID)));
-                continue;
-            };
-            let at = TopicPartition::new(name.clone(), id.partition.0);
-            match metadata.leader(&at) {
-                Ok((leader, _)) => drop(leaders.entry(leader).or_default().insert(*id, at)),
-                Err(error) => unknown = Err(error),
-            }
-        }
-        (leaders, unknown)
-    }
-
-    async fn pause(&mut self, error: Error) {
-        if self.tries == QUIET_TRIES {
-            tracing::warn!(%error, "the share consumer cannot fetch; trying again");
-        }
-        let pause_ms = self.cluster.pause_ms(self.tries);
-        (self.tries, self.trouble) = (self.tries.saturating_add(1), Some(error));
-        self.cluster.change_broker();
-        let until = self.cluster.now().after_ms(pause_ms);
-        self.cluster.env().clock().sleep_until(until).await;
-    }
-}
-
-/// A reset of the group's offsets fences the state that a leader has loaded, and it loads the new one.
-fn is_temporary(error: &Error) -> bool {
-    error.is_retriable() || error.code() == Some(ErrorCode::FENCED_STATE_EPOCH)
 }

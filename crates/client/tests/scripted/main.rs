@@ -5,6 +5,7 @@ mod broker;
 mod connection;
 mod moved_coordinator;
 mod mutants;
+mod oauth;
 mod old_leader;
 mod one_partition_broken;
 mod poll_interval;

@@ -5,35 +5,36 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use env::entropy::ChaCha8Rng;
-use env::{Clock, Either3, Entropy, Env, race3};
-use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use env::{Clock, Entropy, Env};
 use protocol::{
     InitProducerIdRequest, InitProducerIdResponse, MetadataResponse, ProduceResponse, Request, Str,
 };
-use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, Mono, ProducerId, Uuid, knob};
+use tokio::sync::oneshot;
+use types::{ErrorCode, Mono, ProducerId, Uuid};
 
-use super::partitioner::{Sticky, partition_of_key};
+use super::partitioner::Sticky;
 use super::queues::Queues;
-use super::{Accepted, Command, Failure, Open, ProducerOptions};
+use super::{Command, Failure, Open, ProducerOptions};
 use crate::any_broker::AnyBroker;
 use crate::any_env::AnyEnv;
 use crate::cluster::{Topics, metadata_request, pause_ms};
 use crate::connection::Connection;
 use crate::metadata::{Metadata, TopicPartition};
 use crate::options::ClientOptions;
-use crate::{Error, Outcome, Result};
+use crate::{Error, Result};
 
+mod handle;
+mod placement;
 mod produce;
 
-/// How many commands to take before sending.
-const COMMANDS_AT_ONCE: usize = 1024;
+pub(super) use handle::Handle;
+use placement::Unplaced;
 
 type Work = Pin<Box<dyn Future<Output = Event> + Send>>;
 
@@ -48,6 +49,7 @@ enum Event {
 
 struct Sent {
     node: i32,
+    at: Mono,
     batches: BTreeMap<TopicPartition, u64>,
     names: BTreeMap<Uuid, Str>,
 }
@@ -75,23 +77,15 @@ struct Broker {
     paused_until: Arc<AtomicU64>,
 }
 
-/// The task of a producer.
-pub(super) fn start(
-    env: &AnyEnv,
-    client: ClientOptions,
-    options: ProducerOptions,
-    inbox: mpsc::Receiver<Command>,
-) -> BoxFuture<'static, ()> {
-    Box::pin(Sender::new(env, client, options, inbox).run())
-}
-
-pub(super) struct Sender {
+struct Sender {
     env: AnyEnv,
     client: ClientOptions,
     options: ProducerOptions,
-    inbox: mpsc::Receiver<Command>,
-    inbox_closed: bool,
-    work: FuturesUnordered<Work>,
+    is_closed: bool,
+    /// Whether a caller has changed something that the task must look at.
+    has_news: bool,
+    /// The requests that were started in this turn.
+    work: Vec<Work>,
     metadata: Metadata,
     metadata_asking: Asking,
     metadata_wanted: bool,
@@ -102,8 +96,7 @@ pub(super) struct Sender {
     transaction: Option<Box<Open>>,
     sticky: Sticky,
     /// Records whose topic is not known yet.
-    unplaced: BTreeMap<Str, VecDeque<Accepted>>,
-    unplaced_count: usize,
+    unplaced: BTreeMap<Str, VecDeque<Unplaced>>,
     brokers: BTreeMap<i32, Broker>,
     any: AnyBroker<AnyEnv>,
     flushes: Vec<oneshot::Sender<()>>,
@@ -111,18 +104,13 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub fn new(
-        env: &AnyEnv,
-        client: ClientOptions,
-        options: ProducerOptions,
-        inbox: mpsc::Receiver<Command>,
-    ) -> Sender {
+    fn new(env: &AnyEnv, client: ClientOptions, options: ProducerOptions) -> Sender {
         let id = types::mutants::hash(&client.client_id);
         Sender {
             env: env.clone(),
-            inbox,
-            inbox_closed: false,
-            work: FuturesUnordered::new(),
+            is_closed: false,
+            has_news: false,
+            work: Vec::new(),
             metadata: Metadata::default(),
             metadata_asking: Asking::default(),
             metadata_wanted: true,
@@ -135,7 +123,6 @@ impl Sender {
                 options.batch_bytes,
             ),
             unplaced: BTreeMap::new(),
-            unplaced_count: 0,
             brokers: BTreeMap::new(),
             any: AnyBroker::new(),
             flushes: Vec::new(),
@@ -149,68 +136,36 @@ impl Sender {
         self.env.clock().mono()
     }
 
-    pub async fn run(mut self) {
-        loop {
-            // One reading for both: a time between two readings would be too early to act, and too late for a timer.
-            let now = self.now();
-            self.start_work(now);
-            let idle = self.unplaced_count == 0 && self.queues.pending() == 0;
-            if idle {
-                for done in self.flushes.drain(..) {
-                    // The caller may have stopped waiting.
-                    let _ = done.send(());
-                }
-                if let Some(open) = self.transaction.take_if(|open| open.ending.is_some())
-                    && let Some(done) = open.ending
-                {
-                    let _ = done.send(open.written);
-                }
-                if self.inbox_closed {
-                    return;
-                }
-            }
-            self.take_event(self.wake(now)).await;
-        }
+    fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news) | self.queues.take_news()
     }
 
-    async fn take_event(&mut self, wake: Option<Mono>) {
-        let Sender {
-            env, inbox, work, ..
-        } = self;
-        let inbox_closed = self.inbox_closed;
-        let command = async {
-            if inbox_closed {
-                std::future::pending().await
-            } else {
-                inbox.recv().await
+    /// Starts all requests that are possible. Returns when to do that again, unless the producer has ended.
+    fn take_turn(&mut self) -> ControlFlow<(), Option<Mono>> {
+        // One reading for both: a time between two readings would be too early to act, and too late for a timer.
+        let now = self.now();
+        self.start_work(now);
+        self.take_news();
+        if !self.is_busy() {
+            for done in self.flushes.drain(..) {
+                // The caller may have stopped waiting.
+                let _ = done.send(());
             }
-        };
-        let event = async {
-            match work.next().await {
-                Some(event) => event,
-                None => std::future::pending().await,
+            if let Some(open) = self.transaction.take_if(|open| open.ending.is_some())
+                && let Some(done) = open.ending
+            {
+                let _ = done.send(open.written);
             }
-        };
-        let timer = async {
-            match wake {
-                Some(at) => env.clock().sleep_until(at).await,
-                None => std::future::pending().await,
+            if self.is_closed {
+                return ControlFlow::Break(());
             }
-        };
-        match race3(event, command, timer).await {
-            Either3::First(event) => self.on_event(event),
-            Either3::Second(Some(command)) => {
-                self.on_command(command);
-                for _ in 1..knob!("commands of a producer in a turn": COMMANDS_AT_ONCE) {
-                    match self.inbox.try_recv() {
-                        Ok(command) => self.on_command(command),
-                        Err(_) => break,
-                    }
-                }
-            }
-            Either3::Second(None) => self.inbox_closed = true,
-            Either3::Third(()) => {}
         }
+        ControlFlow::Continue(self.wake(now))
+    }
+
+    /// Whether a record has no result yet.
+    fn is_busy(&self) -> bool {
+        !self.unplaced.is_empty() || self.queues.pending() > 0
     }
 
     /// The next time at which something must be done without an event.
@@ -229,17 +184,13 @@ impl Sender {
         wakes.into_iter().min()
     }
 
-    /// How long a record waits for the metadata of its topic.
-    fn place_deadline(&self, record: &Accepted) -> Mono {
-        let wait = self.client.timeout.min(self.options.delivery_timeout);
-        record.at.after(wait)
-    }
-
     fn on_command(&mut self, command: Command) {
+        self.has_news = true;
         match command {
             Command::Flush(done) => self.flushes.push(done),
             Command::Begin(open) => {
-                self.queues.begin(open.identity.id, open.identity.epoch);
+                self.queues
+                    .begin(open.identity.id, open.identity.epoch, open.failure.clone());
                 self.transaction = Some(open);
             }
             Command::End(done) => {
@@ -247,92 +198,7 @@ impl Sender {
                     open.ending = Some(done);
                 }
             }
-            Command::Records(records) => {
-                for record in records {
-                    self.on_command(Command::Record(record));
-                }
-            }
-            Command::Record(record) => {
-                if let Some(error) = &self.fatal {
-                    record.waiter.fail(Outcome::NotDone, error.clone());
-                    return;
-                }
-                let topic = record.record.topic.clone();
-                let Some(record) = self.place(record, false) else {
-                    return;
-                };
-                self.metadata_wanted = true;
-                self.unplaced_count += 1;
-                self.unplaced.entry(topic).or_default().push_back(record);
-            }
-        }
-    }
-
-    /// Chooses the partition of a record. Returns the record if its topic is not known yet. With
-    /// `answered`, the metadata are new, so a missing topic does not exist.
-    fn place(&mut self, record: Accepted, answered: bool) -> Option<Accepted> {
-        let name = &record.record.topic;
-        // Keep the order: earlier records of this topic still wait.
-        if !answered && self.unplaced.contains_key(name) {
-            return Some(record);
-        }
-        let Some(topic) = self
-            .metadata
-            .topic(name)
-            .filter(|t| !t.partitions.is_empty())
-        else {
-            if let Some(code) = self.metadata.topic_error(name)
-                && answered
-                && !code.is_retriable()
-            {
-                let error = Error::server(code);
-                record.waiter.fail(Outcome::NotDone, error);
-                return None;
-            }
-            return Some(record);
-        };
-        let partition = match (record.record.partition, &record.record.key) {
-            (Some(partition), _) if topic.partitions.contains_key(&partition) => partition,
-            (Some(partition), _) if answered => {
-                let at = TopicPartition::new(name.clone(), partition);
-                let error = self.metadata.leader(&at).err();
-                let unknown = || Error::server(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-                let error = error.unwrap_or_else(unknown);
-                record.waiter.fail(Outcome::NotDone, error);
-                return None;
-            }
-            (Some(_), _) => return Some(record),
-            (None, Some(key)) => {
-                let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-                partition_of_key(key, count)
-            }
-            (None, None) => self.sticky.choose(topic, record.record.bytes()),
-        };
-        let at = TopicPartition::new(name.clone(), partition);
-        let Accepted {
-            record,
-            timestamp,
-            waiter,
-            at: accepted,
-        } = record;
-        let now = self.env.clock().mono();
-        let queues = &mut self.queues;
-        queues.push(&at, &record, timestamp, waiter, accepted, now);
-        None
-    }
-
-    fn place_all(&mut self) {
-        for (topic, records) in std::mem::take(&mut self.unplaced) {
-            self.unplaced_count -= records.len();
-            let mut left = VecDeque::new();
-            for record in records {
-                left.extend(self.place(record, true));
-            }
-            if !left.is_empty() {
-                self.unplaced_count += left.len();
-                self.metadata_wanted = true;
-                self.unplaced.insert(topic, left);
-            }
+            Command::Close => self.is_closed = true,
         }
     }
 
@@ -411,6 +277,8 @@ impl Sender {
                 }
             }
             Event::Produced(sent, result) => {
+                self.queues.metrics.requests += 1;
+                self.queues.metrics.request_time += now.since(sent.at);
                 if let Some(open) = &mut self.transaction {
                     open.written.unanswered |= result.is_err();
                 }
@@ -441,13 +309,6 @@ impl Sender {
         }
     }
 
-    fn fail_unplaced(&mut self, error: &Error) {
-        self.unplaced_count = 0;
-        for record in std::mem::take(&mut self.unplaced).into_values().flatten() {
-            record.waiter.fail(Outcome::NotDone, error.clone());
-        }
-    }
-
     fn start_work(&mut self, now: Mono) {
         self.queues.expire(now);
         self.expire_unplaced(now);
@@ -473,29 +334,6 @@ impl Sender {
         }
     }
 
-    fn expire_unplaced(&mut self, now: Mono) {
-        let mut unplaced = std::mem::take(&mut self.unplaced);
-        for (topic, records) in &mut unplaced {
-            while records
-                .front()
-                .is_some_and(|r| self.place_deadline(r) <= now)
-            {
-                let Some(record) = records.pop_front() else {
-                    break;
-                };
-                self.unplaced_count -= 1;
-                let late = Error::timeout(format!("metadata of topic {}", topic.as_str()), false);
-                let error = match self.metadata.topic_error(topic) {
-                    Some(code) => Error::server(code),
-                    None => late,
-                };
-                record.waiter.fail(Outcome::NotDone, error);
-            }
-        }
-        unplaced.retain(|_, records| !records.is_empty());
-        self.unplaced = unplaced;
-    }
-
     fn ask_identity(&mut self, now: Mono) {
         if !self.queues.wants_identity() || self.fatal.is_some() {
             return;
@@ -515,10 +353,10 @@ impl Sender {
     }
 
     fn ask_metadata(&mut self, now: Mono) {
-        let busy = self.unplaced_count > 0 || self.queues.pending() > 0;
         let age = self.metadata.updated().map(|at| now.since(at));
         let old = age.is_none_or(|age| age > self.client.metadata_max_age);
-        if !busy || !(self.metadata_wanted || old) || !self.metadata_asking.may_start(now) {
+        if !self.is_busy() || !(self.metadata_wanted || old) || !self.metadata_asking.may_start(now)
+        {
             return;
         }
         self.metadata_asking.under_way = true;

@@ -16,7 +16,7 @@ use crate::{Acks, Connection, Error, Result, TopicPartition};
 
 impl Sender {
     pub(super) fn produce(&mut self, now: Mono) {
-        let flush = !self.flushes.is_empty() || self.inbox_closed;
+        let flush = !self.flushes.is_empty() || self.is_closed;
         loop {
             let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
             let mut sendable = self.queues.sendable(now, flush);
@@ -83,6 +83,7 @@ impl Sender {
         let mut topics: BTreeMap<Str, TopicProduceData> = BTreeMap::new();
         let mut sent = Sent {
             node,
+            at: self.now(),
             batches: BTreeMap::new(),
             names: BTreeMap::new(),
         };
@@ -237,7 +238,7 @@ impl Sender {
                         if !p.record_errors.is_empty() && !error.is_retriable() {
                             sometimes!(Uncommon: "a leader refuses single records of a batch");
                             let messages = p.record_errors.into_iter().filter_map(|record| {
-                                let index = usize::try_from(record.batch_index).ok()?;
+                                let index = u32::try_from(record.batch_index).ok()?;
                                 Some((index, record.batch_index_error_message?.to_string()))
                             });
                             let code = ErrorCode(p.error_code);

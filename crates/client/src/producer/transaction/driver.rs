@@ -21,7 +21,7 @@ use types::{ErrorCode, sometimes};
 
 use super::requests::{Coordinators, Identity};
 use super::{Failure, Open, TransactionError, task_ended};
-use crate::producer::Command;
+use crate::producer::{Command, Handle};
 use crate::{CommittedOffset, Error, GroupMetadata, TopicPartition};
 
 type Done<T, E> = oneshot::Sender<Result<T, E>>;
@@ -56,7 +56,7 @@ enum State {
 
 pub(super) struct Driver {
     coordinators: Coordinators,
-    sender: mpsc::Sender<Command>,
+    sender: Handle,
     identity: Identity,
     state: State,
     failure: Failure,
@@ -69,11 +69,7 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub fn new(
-        coordinators: Coordinators,
-        identity: Identity,
-        sender: mpsc::Sender<Command>,
-    ) -> Driver {
+    pub fn new(coordinators: Coordinators, identity: Identity, sender: Handle) -> Driver {
         Driver {
             coordinators,
             sender,
@@ -132,7 +128,7 @@ impl Driver {
         self.old_doubts = self.coordinators.doubts();
         let id = self.coordinators.transactional_id().clone();
         let open = Open::new(id, self.identity, self.failure.clone(), orders);
-        let sent = self.sender.send(Command::Begin(Box::new(open))).await;
+        let sent = self.sender.command(Command::Begin(Box::new(open)));
         sent.map_err(|_| TransactionError::NotBegun(task_ended()))?;
         Ok((self.identity, self.failure.clone()))
     }
@@ -208,7 +204,7 @@ impl Driver {
     async fn stop_writing(&mut self, wants_commit: bool) {
         let (done, written) = oneshot::channel();
         // A command that is dropped fails below.
-        let _ = self.sender.send(Command::End(done)).await;
+        let _ = self.sender.command(Command::End(done));
         let written = written.await.unwrap_or_else(|_| {
             self.failure.get_or_init(task_ended);
             super::Written {

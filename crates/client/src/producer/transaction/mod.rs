@@ -14,14 +14,19 @@ use protocol::Str;
 use tokio::sync::{mpsc, oneshot};
 use types::{ProducerEpoch, ProducerId};
 
-use super::{Delivery, Producer, ProducerOptions, ProducerRecord};
+use super::{Delivery, Handle, Producer, ProducerOptions, ProducerRecord, producer_ended};
 use crate::any_env::AnyEnv;
-use crate::{ClientOptions, CommittedOffset, Error, GroupMetadata, TopicPartition};
+use crate::metrics::ProducerMetrics;
+use crate::options::within;
+use crate::{ClientOptions, CommittedOffset, Error, GroupConsumer, GroupMetadata, TopicPartition};
 
+mod aborts;
 mod driver;
 mod open;
 mod requests;
 
+pub(crate) use aborts::AbortSignal;
+use aborts::Aborts;
 use driver::{Driver, Order};
 pub(super) use open::{Open, Written};
 use requests::{Coordinators, Identity};
@@ -99,13 +104,13 @@ fn start(
     env: AnyEnv,
     client: ClientOptions,
     options: TransactionOptions,
-    commands: mpsc::Sender<super::Command>,
+    sender: Handle,
 ) -> BoxFuture<'static, Result<mpsc::UnboundedSender<Order>, Error>> {
     Box::pin(async move {
         let mut coordinators = Coordinators::new(&env, client, options);
         let identity = coordinators.init(None).await?;
         let (orders, inbox) = mpsc::unbounded_channel();
-        let driver = Driver::new(coordinators, identity, commands);
+        let driver = Driver::new(coordinators, identity, sender);
         env.spawner().spawn("transactions", driver.run(inbox));
         Ok(orders)
     })
@@ -118,6 +123,7 @@ pub(super) type Failure = Arc<OnceLock<Error>>;
 pub struct TransactionalProducer<E: Env> {
     producer: Producer<E>,
     orders: mpsc::UnboundedSender<Order>,
+    aborts: Aborts,
 }
 
 impl<E: Env> TransactionalProducer<E> {
@@ -139,8 +145,50 @@ impl<E: Env> TransactionalProducer<E> {
             return invalid("transactions need an idempotent producer");
         }
         let producer = Producer::new(env, client.clone(), producer)?;
-        let orders = start(AnyEnv::of(env), client, options, producer.commands.clone()).await?;
-        Ok(TransactionalProducer { producer, orders })
+        let orders = start(AnyEnv::of(env), client, options, producer.sender.clone()).await?;
+        Ok(TransactionalProducer {
+            producer,
+            orders,
+            aborts: Aborts::default(),
+        })
+    }
+
+    /// Says that this producer processes the records of `member`. After each transaction that is aborted or dropped,
+    /// or whose commit fails, the member's next poll [goes back](GroupConsumer::rewind_to_committed).
+    ///
+    /// [`Batch::commit_in`](crate::Batch::commit_in) and [`Transaction::send_offsets`] attach their member too. This
+    /// call also covers a transaction that aborts before the first of those.
+    ///
+    /// ```no_run
+    /// use ottla_client::{Client, Env, ProducerRecord};
+    /// # fn price(order: &[u8]) -> Option<Vec<u8>> { None }
+    ///
+    /// async fn bill(client: Client<impl Env>) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let mut orders = client.group("billing").manual_commit().subscribe(["orders"])?;
+    ///     let mut out = client.transactional_producer("billing-1").await?;
+    ///     out.attach(orders.member());
+    ///     'batches: loop {
+    ///         let batch = orders.next().await?;
+    ///         let transaction = out.begin().await?;
+    ///         for order in batch.iter().filter_map(|order| order.value.as_deref()) {
+    ///             let Some(bill) = price(order) else {
+    ///                 transaction.abort().await?;
+    ///                 continue 'batches; // These orders come again.
+    ///             };
+    ///             transaction.send(ProducerRecord::new("bills", bill)).await?;
+    ///         }
+    ///         batch.commit_in(transaction).await?;
+    ///     }
+    /// }
+    /// ```
+    pub fn attach(&self, member: &GroupConsumer<E>) {
+        self.attach_group(&member.metadata());
+    }
+
+    fn attach_group(&self, group: &GroupMetadata) {
+        if let Some(signal) = &group.aborts {
+            self.aborts.attach(signal);
+        }
     }
 
     /// Begins a transaction. First ends the one before, if it was dropped or its outcome is
@@ -156,7 +204,14 @@ impl<E: Env> TransactionalProducer<E> {
             identity,
             failure,
             is_ended: false,
+            is_committed: false,
         })
+    }
+
+    /// As [`Producer::metrics`]. The records of aborted transactions count, too.
+    #[must_use]
+    pub fn metrics(&self) -> ProducerMetrics {
+        self.producer.metrics()
     }
 
     /// Waits until the last transaction has ended. Without this, a process that exits may leave a
@@ -166,6 +221,20 @@ impl<E: Env> TransactionalProducer<E> {
     /// The coordinator did not confirm the end.
     pub async fn close(self) -> Result<(), Error> {
         self.order(Order::Abort).await?
+    }
+
+    /// As [`TransactionalProducer::close`], but stops waiting after `timeout`.
+    ///
+    /// # Errors
+    /// As [`TransactionalProducer::close`], or [`Error::Timeout`].
+    pub async fn close_within(self, timeout: Duration) -> Result<(), Error> {
+        within(
+            &self.producer.env.clone(),
+            timeout,
+            "closing the producer",
+            self.close(),
+        )
+        .await
     }
 
     async fn order<T>(&self, order: impl FnOnce(oneshot::Sender<T>) -> Order) -> Result<T, Error> {
@@ -182,6 +251,7 @@ pub struct Transaction<'a, E: Env> {
     identity: Identity,
     failure: Failure,
     is_ended: bool,
+    is_committed: bool,
 }
 
 impl<E: Env> Transaction<'_, E> {
@@ -201,10 +271,7 @@ impl<E: Env> Transaction<'_, E> {
         if let Some(error) = self.failure.get() {
             return Err(TransactionError::Aborted(error.clone()));
         }
-        let accepted = self
-            .owner
-            .producer
-            .accept(record, Some(self.failure.clone()));
+        let accepted = self.owner.producer.send(record);
         accepted.await.map_err(|error| self.fail(error))
     }
 
@@ -220,13 +287,13 @@ impl<E: Env> Transaction<'_, E> {
         if let Some(error) = self.failure.get() {
             return Err(TransactionError::Aborted(error.clone()));
         }
-        let accepted = self.owner.producer.accept_all(records, &self.failure);
+        let accepted = self.owner.producer.accept_all(records);
         accepted.await.map_err(|error| self.fail(error))
     }
 
     /// Commits offsets of a group as a part of the transaction. Take `group` from the consumer
     /// before it polls again: the coordinator then refuses a member that has lost its partitions.
-    /// If the call is cancelled, the offsets are still sent.
+    /// If the call is cancelled, the offsets are still sent. It [attaches](TransactionalProducer::attach) the member.
     ///
     /// # Errors
     /// [`TransactionError::Aborted`].
@@ -235,6 +302,7 @@ impl<E: Env> Transaction<'_, E> {
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
         group: &GroupMetadata,
     ) -> Result<(), TransactionError> {
+        self.owner.attach_group(group);
         let order = |done| Order::SendOffsets(offsets.clone(), group.clone(), done);
         let sent = self.owner.order(order).await;
         sent.flatten().map_err(|error| self.fail(error))
@@ -254,6 +322,7 @@ impl<E: Env> Transaction<'_, E> {
         self.flush().await;
         self.is_ended = true;
         let committed = self.owner.order(Order::Commit).await;
+        self.is_committed = matches!(committed, Ok(Ok(())));
         committed.map_err(TransactionError::Unknown)?
     }
 
@@ -266,6 +335,10 @@ impl<E: Env> Transaction<'_, E> {
         self.owner.order(Order::Abort).await?
     }
 
+    pub(crate) fn owner(&self) -> &TransactionalProducer<E> {
+        self.owner
+    }
+
     fn fail(&self, error: Error) -> TransactionError {
         TransactionError::Aborted(self.failure.get_or_init(|| error).clone())
     }
@@ -273,6 +346,9 @@ impl<E: Env> Transaction<'_, E> {
 
 impl<E: Env> Drop for Transaction<'_, E> {
     fn drop(&mut self) {
+        if !self.is_committed {
+            self.owner.aborts.raise();
+        }
         if !self.is_ended {
             // If the task has ended, the coordinator aborts after the timeout.
             let _ = self.owner.orders.send(Order::Abort(oneshot::channel().0));
@@ -282,8 +358,5 @@ impl<E: Env> Drop for Transaction<'_, E> {
 
 /// The runtime is shutting down.
 fn task_ended() -> Error {
-    Error::Closed {
-        peer: "the producer".to_owned(),
-        sent: true,
-    }
+    producer_ended(true)
 }
