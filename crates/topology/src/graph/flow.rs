@@ -34,7 +34,8 @@ pub(crate) struct Lane {
     pub inputs: Vec<usize>,
     /// Whether a record waits until no earlier one can come.
     pub is_strict: bool,
-    /// Whether its time is simply that of its newest record: it has one source, and no timer.
+    /// Whether its time is simply that of its newest record: it has one source, and the task has no
+    /// other lane and no timer.
     pub is_simple: bool,
 }
 
@@ -299,9 +300,9 @@ impl Tracer<'_> {
             overlap: self.overlap(own),
             related: self.reached(index, true),
         };
+        let is_alone = timeline.lanes.len() == 1 && timeline.timers.is_empty();
         for (index, lane) in timeline.lanes.iter_mut().enumerate() {
-            lane.is_simple = matches!(lane.inputs[..], [it] if !timeline.is_fed[it])
-                && timeline.timers.is_empty();
+            lane.is_simple = is_alone && matches!(lane.inputs[..], [it] if !timeline.is_fed[it]);
             for input in &lane.inputs {
                 timeline.lane_of[*input] = Some(index);
             }

@@ -3,7 +3,6 @@
 //! Joined topics may have another partitioner than the declared one, if they all have the same. So a
 //! task keeps, for each input, the set of partitioners that agree with its keys.
 
-use bytes::Bytes;
 use client::{ConsumerRecord, Offset, TopicPartition};
 
 use super::Task;
@@ -13,8 +12,8 @@ use crate::partitioner::Partitioner;
 
 const KNOWN: [Partitioner; 3] = [Partitioner::Murmur2, Partitioner::Crc32, Partitioner::Fnv1a];
 
-/// A join stops at so many keys that no partitioner explains. Fewer can be markers that a producer
-/// has sent to each partition.
+/// A join stops at so many keys that no partitioner explains, and at two that another partitioner
+/// explains. Fewer can be markers that a producer has sent to each partition.
 const STRAYS_MAX: u8 = 10;
 
 /// A set of indexes into [`KNOWN`]. The next index stands for a partitioner of the user.
@@ -29,20 +28,22 @@ pub(super) struct Placement {
     /// The other inputs of its joins.
     partners: Vec<usize>,
     strays: u8,
-    last_stray: Option<Bytes>,
+    /// A hash of its key.
+    last_stray: u32,
     /// How many keys are not where the declared partitioner puts them, and the offset of the last one.
     misplaced: Option<(u64, Offset)>,
 }
 
 impl Placement {
-    /// What a commit keeps, if the keys have shown something that a later run could miss.
+    /// What a commit keeps for an input of a join.
     pub fn stored(&self) -> Option<i64> {
-        let number = u32::from_be_bytes([0, self.declared, self.candidates, self.strays]);
-        (!self.partners.is_empty()).then_some(number.into())
+        let sets = u32::from_be_bytes([0, self.declared, self.candidates, self.strays]);
+        (!self.partners.is_empty()).then_some(i64::from(sets) << 32 | i64::from(self.last_stray))
     }
 
     pub fn restore(&mut self, number: i64) {
-        [.., self.declared, self.candidates, self.strays] = number.to_be_bytes();
+        [_, self.declared, self.candidates, self.strays, ..] = number.to_be_bytes();
+        self.last_stray = number as u32;
     }
 }
 
@@ -114,18 +115,16 @@ impl Task {
                 record.offset,
             ));
         }
-        match fitting & it.candidates {
-            _ if it.partners.is_empty() => return Ok(()),
-            0 if it.last_stray.as_ref() == Some(key) => return Ok(()),
-            0 if it.strays + 1 < STRAYS_MAX => {
-                (it.strays, it.last_stray) = (it.strays + 1, Some(Bytes::copy_from_slice(key)));
-                return Ok(());
-            }
-            left if left & shared != 0 => {
-                it.candidates = left;
-                return Ok(());
-            }
-            _ => {}
+        let left = fitting & it.candidates;
+        if it.partners.is_empty() || left & shared != 0 {
+            it.candidates = left;
+            return Ok(());
+        }
+        let hash = Partitioner::Murmur2.partition(key, i32::MAX) as u32;
+        let strays = it.strays + u8::from(it.strays == 0 || it.last_stray != hash);
+        if strays == it.strays || strays < if left == 0 { STRAYS_MAX } else { 2 } {
+            (it.strays, it.last_stray) = (strays, hash);
+            return Ok(());
         }
         let partners = it.partners.iter().map(|it| &*self.partitions[*it].topic);
         Err(Fault::broken(format_args!(

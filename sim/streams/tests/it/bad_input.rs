@@ -1,6 +1,5 @@
 //! Wrong topics, bad records, panics, and local state that cannot stay.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -41,14 +40,18 @@ fn state_that_its_changelog_cannot_update_is_cleared() {
                 .clone()
                 .unwrap();
         });
-        let _reset = Instance::start(w, "a", plan(count));
+        let discarding = plan(|t, words| {
+            count(t, words);
+            t.discard_store("counts");
+        });
+        let _reset = Instance::start(w, "a", discarding);
         send(w, &["x"]);
         assert_eq!(results(w, "x"), [1, 2, 1]);
     });
 }
 
 #[test]
-fn a_changelog_that_is_deleted_in_use_comes_back_with_all_its_partitions() {
+fn a_changelog_that_is_deleted_in_use_stops_the_application() {
     story(|w| {
         let instance = Instance::start(w, "a", plan(count));
         send(w, &["a", "x"]);
@@ -58,9 +61,7 @@ fn a_changelog_that_is_deleted_in_use_comes_back_with_all_its_partitions() {
         });
         send(w, &["a", "b", "c", "d"]);
         w.run_for(30 * SECOND);
-        let logged = w.read_all("app-counts-changelog").into_iter();
-        let partitions: BTreeSet<i32> = logged.map(|it| it.at.partition).collect();
-        assert_eq!((partitions.len(), instance.handle.trouble()), (2, None));
+        instance.assert_failed("`counts` had state");
     });
 }
 

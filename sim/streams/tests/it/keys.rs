@@ -86,14 +86,9 @@ fn join_of(w: &mut Rig, of_rows: Partitioner, of_stream: Partitioner) -> Instanc
 }
 
 #[test]
-fn a_join_stops_before_it_misses_a_key_of_another_partitioner() {
+fn a_join_stops_at_keys_of_another_partitioner() {
     story(|w| {
         join_of(w, Partitioner::Crc32, Partitioner::Murmur2).assert_failed("`Partitioner::Crc32`");
-        assert!(
-            w.read_all("out")
-                .iter()
-                .all(|it| it.value.as_ref().unwrap()[7] == 1)
-        );
     });
 }
 

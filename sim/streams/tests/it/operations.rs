@@ -56,7 +56,8 @@ fn a_source_can_grow_if_the_repartition_has_its_own_size() {
                 .await
                 .unwrap();
         });
-        produce(w, [at("x", 2, 1), at("x", 0, 5_000)]);
+        produce(w, [at("x", 2, 1)]);
+        produce(w, [at("x", 0, 5_000)]);
         w.run_for(20 * SECOND);
         assert_eq!((results(w, "x"), late(&instance)), (vec![2], 0));
     });
