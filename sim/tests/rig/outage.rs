@@ -9,6 +9,8 @@ use ottla_client::{Client, Config, ConsumerRecord, GroupProtocol, ProducerRecord
 use ottla_sim::rig::{Found, Rig};
 use ottla_sim::{SimEnv, check, find};
 
+use super::message_of;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The test must fail within a few seeds because of this fault, and pass that seed without it.
@@ -110,34 +112,40 @@ fn a_cut_outlasts_the_delivery_timeout() {
     }
 }
 
-#[test]
-fn a_pause_outlasts_the_transaction_timeout() {
-    let fault = "is paused for 102000 ms, to outlast its transaction timeout";
-    let found = needs(fault, |w, choose_faults| {
-        w.broker().topic("out", 1).start();
-        let mut config = Config::new(&w.bootstrap()).unwrap();
-        config.transaction.timeout = 90 * SECOND;
-        let service = w.service("writer", move |env| {
-            let client = Client::with_config(&env, config.clone());
-            async move {
-                let mut out = client.transactional_producer("writer").await.unwrap();
-                for _ in 0..20 {
-                    let transaction = out.begin().await.unwrap();
-                    let record = ProducerRecord::new("out", "x");
-                    let sent = transaction.send_all(vec![record]).await;
-                    sleep(&env, SECOND).await;
-                    let is_committed = sent.is_ok() && transaction.commit().await.is_ok();
-                    assert!(is_committed, "the transaction was aborted");
-                }
-                pending::<()>().await;
+fn a_transaction_is_paused(w: &mut Rig, choose_faults: fn(&mut Rig)) {
+    w.broker().topic("out", 1).start();
+    let mut config = Config::new(&w.bootstrap()).unwrap();
+    config.transaction.timeout = 90 * SECOND;
+    let service = w.service("writer", move |env| {
+        let client = Client::with_config(&env, config.clone());
+        async move {
+            let mut out = client.transactional_producer("writer").await.unwrap();
+            for _ in 0..20 {
+                let transaction = out.begin().await.unwrap();
+                let record = ProducerRecord::new("out", "x");
+                let sent = transaction.send_all(vec![record]).await;
+                sleep(&env, SECOND).await;
+                let is_committed = sent.is_ok() && transaction.commit().await.is_ok();
+                assert!(is_committed, "the transaction was aborted");
             }
-        });
-        w.faults().pause(service);
-        choose_faults(w);
-        w.run_for(20 * SECOND);
-        w.heal_and_drain();
+            pending::<()>().await;
+        }
     });
+    w.faults().pause(service);
+    choose_faults(w);
+    w.run_for(20 * SECOND);
+    w.heal_and_drain();
+}
+
+#[test]
+fn a_pause_outlasts_the_transaction_timeout_and_is_all_that_shrinking_keeps() {
+    let fault = "is paused for 102000 ms, to outlast its transaction timeout";
+    let found = needs(fault, a_transaction_is_paused);
     assert!(found.words.contains("was aborted"), "{found}");
+    let message = message_of(|| check([found.seed], |w| a_transaction_is_paused(w, |_| {})));
+    assert!(message.contains(fault), "{message}");
+    assert!(message.contains("-> 1 faults\n"), "{message}");
+    std::fs::remove_file(message.split_once("open:   ").unwrap().1).unwrap();
 }
 
 /// The dead member keeps its partitions for longer than the usual 70 quiet seconds.
