@@ -389,3 +389,39 @@ fn usual_client_files_are_taken_and_empty_promises_are_not() {
         assert!(dial(protocol, key, "a").is_err(), "{key}");
     }
 }
+
+#[test]
+fn each_login_reads_the_file_with_the_token() {
+    let file = std::env::temp_dir().join(format!("ottla-token-{}", std::process::id()));
+    std::fs::write(&file, "at-the-start").unwrap();
+    let settings = Properties::new([
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "OAUTHBEARER"),
+        (
+            "sasl.oauthbearer.token.endpoint.url",
+            &format!("file:{}", file.display()),
+        ),
+    ]);
+    let credentials = crate::dialer(&settings).unwrap().sasl.unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime.unwrap().block_on(async {
+        let env = env_tokio::TokioEnv::current().unwrap();
+        std::fs::write(&file, "renewed\n").unwrap();
+        let mut login = credentials.login(&env, "test");
+        login.fetch_token().await.unwrap();
+        // The response to the handshake: a correlation id, no error, and no list of mechanisms.
+        let Ok(channel::Progress::Send(frame)) = login.receive(vec![0; 10].into()) else {
+            panic!("the login does not send its token");
+        };
+        assert!(frame.concat().ends_with(b"Bearer renewed\x01\x01"));
+        std::fs::remove_file(&file).unwrap();
+        let error = credentials
+            .login(&env, "test")
+            .fetch_token()
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains("cannot read"), "{error}");
+    });
+}
