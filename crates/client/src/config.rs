@@ -332,6 +332,7 @@ mod tests {
                 .collect();
             let mut config = defaults.clone();
             config.set(cells[1], cells[2]).unwrap();
+            config.consumer.has_chosen_reset = false;
             assert_eq!(format!("{config:?}"), format!("{defaults:?}"), "{row}");
         }
     }
