@@ -28,7 +28,7 @@ sys.path.append(str(HERE.parent / "monitoring"))
 from prometheus import SHIPPED, expressions
 
 nodes.LIMIT = 400  # a debug build on a busy machine
-STORIES = "change", "reset", "monitoring", "upgrade", "take_over", "smoke", "relational", "record_upgrade"
+STORIES = "change", "reset", "monitoring", "upgrade", "take_over", "upgrade_oldest", "smoke", "relational", "record_upgrade"
 SAMPLE = STORIES[:4]  # These need no Java.
 SMOKE_TOPICS = "data echo max min min-suppressed min-raw dif sum sws-raw sws-suppressed cnt avg tagg fk"
 RELATIONAL_TOPICS = "in-article in-comment out-augmented-article out-augmented-comment"
@@ -184,7 +184,7 @@ class Stories:
             reader = Program(command, self.folder / f"{name}-out", self.cleanup)
             until("all results", lambda a=app, r=reader, e=expected: a.check() or r.check() or len(r.lines()) >= len(e))
             app.stop()
-            nodes.expect(f"the results of {name}", sorted(reader.lines()), expected)
+            nodes.expect(f"the results of {name}", upgrade.final(name, reader.lines()), upgrade.final(name, expected))
             reader.kill()
             metrics += app.lines()
         return metrics
@@ -198,10 +198,13 @@ class Stories:
         upgrade.pack({"node": node.data} | {f"old-{name}": self.folder / f"old-{name}" for name in upgrade.APPLICATIONS})
         return f"wrote {upgrade.ARCHIVE.name}"
 
-    def upgrade(self):
+    def upgrade_oldest(self):
+        return self.upgrade(upgrade.OLDEST_ARCHIVE)
+
+    def upgrade(self, archive=upgrade.ARCHIVE):
         node = self.cluster.nodes[1]
         node.destroy()
-        upgrade.unpack(self.folder)
+        upgrade.unpack(archive, self.folder)
         shutil.move(self.folder / "node", node.data)
         self.cluster.start([node])
         for part, state in (1, "old"), (2, "new"):
@@ -270,7 +273,7 @@ def start(cluster, count, more):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("stories", nargs="*", help=f"{', '.join(STORIES)}; default: the first five")
+    parser.add_argument("stories", nargs="*", help=f"{', '.join(STORIES)}; default: the first six")
     parser.add_argument("--sample", action="store_true", help="runs the first four stories")
     parser.add_argument("--kafka", action="store_true", help="uses Apache Kafka's brokers instead of Ottla's")
     parser.add_argument("--nodes", type=int, help="default: 3 for smoke and relational, otherwise 1")
@@ -282,7 +285,7 @@ def main():
         parser.error(f"there is no story {min(unknown)}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     results = Results("streams-sample" if options.sample else "streams")
-    for name in options.stories or (SAMPLE if options.sample else STORIES[:5]):
+    for name in options.stories or (SAMPLE if options.sample else STORIES[:6]):
         cluster = Cluster(f"streams-{name}-kafka", KafkaNode) if options.kafka else Cluster(f"streams-{name}", Node)
         problems, detail = [], ""
         try:

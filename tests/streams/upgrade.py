@@ -4,7 +4,9 @@ import tarfile
 from collections import Counter
 from pathlib import Path
 
-ARCHIVE = Path(__file__).resolve().parents[1] / "compat" / "data" / "9d595287" / "streams.tar.gz"
+DATA = Path(__file__).resolve().parents[1] / "compat" / "data"
+OLDEST_ARCHIVE = DATA / "9d595287" / "streams.tar.gz"
+ARCHIVE = DATA / "streams-86663287" / "streams.tar.gz"
 APPLICATIONS = "q5", "q8"
 TOPICS = "bids", "persons", "auctions"
 # The archive grows older, and nothing in it may expire.
@@ -25,7 +27,7 @@ def records(topic: str, parts: range) -> list[Record]:
 
 
 def results(application: str, parts: int) -> list[str]:
-    """The sorted lines that the application has written after so many parts."""
+    """The lines that the application has written after so many parts."""
     bids, persons, auctions = (records(topic, range(parts)) for topic in TOPICS)
     if application == "q8":
         pairs = [(one, two) for one in persons for two in auctions if one[1] == two[1] and abs(one[0] - two[0]) <= 10_000]
@@ -37,7 +39,13 @@ def results(application: str, parts: int) -> list[str]:
         if start + 10_000 <= bids[-1][0]:
             hottest[start] = max(hottest.get(start, (0, "")), (count, key))
             lines.append(f"{start} {hottest[start][0]},{hottest[start][1]}")
-    return sorted(lines)
+    return lines
+
+
+def final(application: str, lines: list[str]) -> tuple[int, list[str]]:
+    """How many results there are, and the final ones. Those of `q5` are the updates of a table."""
+    last = {line.split()[0]: line for line in lines}
+    return len(lines), sorted(last.values() if application == "q5" else lines)
 
 
 def pack(folders: dict[str, Path]) -> None:
@@ -51,6 +59,6 @@ def pack(folders: dict[str, Path]) -> None:
             archive.add(folder, name, filter=without_owner)
 
 
-def unpack(folder: Path) -> None:
-    with tarfile.open(ARCHIVE) as archive:
+def unpack(path: Path, folder: Path) -> None:
+    with tarfile.open(path) as archive:
         archive.extractall(folder)

@@ -12,7 +12,7 @@ use client::{
 };
 use env::Env;
 use topology::Plan;
-use topology::runtime::{InputOffset, StoreSpec, TaskId};
+use topology::runtime::{Changelog, InputOffset, StoreSpec, TaskId};
 
 use crate::limits::Settings;
 use crate::topics::{self, Sizes};
@@ -66,12 +66,19 @@ pub(crate) struct Found {
     pub first_sizes: Sizes,
     /// The names of the stores that the application has had.
     pub known_stores: BTreeSet<String>,
+    pub cluster_id: String,
 }
 
 impl Found {
-    /// Whether the changelog of a store has ever had a record.
-    pub fn has_records(&self, store: &StoreSpec, id: TaskId) -> bool {
-        self.logs[&TopicPartition::new(store.topic.clone(), id.partition)].end > Offset(0)
+    /// The upper half of its mark stands for the cluster, and the lower one for the topic.
+    pub fn changelog(&self, store: &StoreSpec, id: TaskId) -> Changelog {
+        let hash = |text: &str| i64::from(types::mutants::hash(text) as u32);
+        let at = TopicPartition::new(store.topic.clone(), id.partition);
+        Changelog {
+            store: store.id,
+            mark: hash(&self.cluster_id) << 32 | hash(&self.topic_ids[&store.topic].to_string()),
+            has_records: self.logs[&at].end > Offset(0),
+        }
     }
 }
 
@@ -188,6 +195,12 @@ pub(crate) async fn look_up<E: Env>(
         for (at, offset) in (cluster.fetch_offsets(&group, Some(&read), true, deadline)).await? {
             found.committed.insert(at, offset?);
         }
+        found.cluster_id = cluster
+            .metadata()
+            .cluster_id
+            .as_deref()
+            .unwrap_or_default()
+            .to_owned();
         found.known_stores = known_stores(&mut cluster, &plan).await?;
     }
     for at in read.iter().filter(|it| plan.starts_at_end(&it.topic)) {

@@ -6,7 +6,7 @@ use client::{
     Acks, Client, Config, ConsumerOptions, GroupOptions, Isolation, Reset, TransactionOptions,
 };
 use env::Env;
-use topology::Plan;
+use topology::{Partitioner, Plan};
 
 use crate::error::{Result, StreamsError};
 use crate::streams::Options;
@@ -83,6 +83,7 @@ fn unusable(config: &Config, plan: &Plan) -> Option<(&'static str, &'static str)
         ("auto.commit.interval.ms", group.auto_commit.is_some() && group.auto_commit != default.auto_commit, "use `commit_interval`"),
         ("max.poll.records", config.consumer.poll_records_max != ConsumerOptions::default().poll_records_max, "work is sliced by time"),
         ("auto.offset.reset", skips_history && !sources.all(|it| plan.starts_at_end(it)), "`Source::start_at_end` skips the history of an input"),
+        ("partitioner", config.producer.partitioner != Partitioner::default(), "give it to each `Source` and `Sink`"),
         ("acks", config.producer.acks != Acks::All, exactly_once),
         ("enable.idempotence", !config.producer.idempotent, exactly_once),
     ];

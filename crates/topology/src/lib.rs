@@ -85,7 +85,7 @@ pub mod runtime {
     pub use crate::task::{
         LateRecord,
         input::Promise,
-        setup::{Refusal, Setup, Time},
+        setup::{Changelog, Refusal, Setup, Time},
         topics::{FixedTopics, Known, TopicFacts, Topics},
     };
     pub use crate::task::{Task, TaskId, TaskOptions};

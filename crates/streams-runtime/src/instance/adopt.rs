@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::{Offset, TopicPartition};
 use env::Env;
-use topology::runtime::{InputOffset, Setup, StoreId, StoreSpec, Task, TaskId, Time};
+use topology::runtime::{Changelog, InputOffset, Setup, StoreSpec, Task, TaskId, Time};
 use types::mutant;
 
 use super::Instance;
@@ -119,9 +119,8 @@ impl<E: Env> Instance<E> {
                 spaces: spaces.into(),
                 readers,
                 starts,
-                logged: (role.stores(&plan))
-                    .filter(|it| role.task().is_some_and(|id| found.has_records(it, id)))
-                    .map(|it| it.id)
+                changelogs: (role.stores(&plan))
+                    .filter_map(|it| Some(found.changelog(it, role.task()?)))
                     .collect(),
             };
             task.inspect(|task| restoring.expire_as(task));
@@ -270,7 +269,7 @@ impl<E: Env> Instance<E> {
             let task = Task::new(&self.plan, id, &self.options.task, &committed, now)?;
             self.observe(Event::Started(id, &self.options.task, &committed, now));
             let (setup, observer) = (
-                self.setup(&task, &restored.starts, restored.logged),
+                self.setup(&task, &restored.starts, restored.changelogs),
                 self.options.observer.clone(),
             );
             if let Some(observer) = &observer {
@@ -298,12 +297,12 @@ impl<E: Env> Instance<E> {
         Ok(())
     }
 
-    fn setup(&self, task: &Task, starts: &[Start], logged: Vec<StoreId>) -> Setup {
+    fn setup(&self, task: &Task, starts: &[Start], changelogs: Vec<Changelog>) -> Setup {
         let (id, mut setup) = (task.id(), Setup::default());
         if !self.options.has_javas_time {
             (setup.time, setup.future_default) = (Time::Waiting, Some(FUTURE_DEFAULT));
         }
-        (setup.logged, setup.keeps_taken) = (logged, self.options.observer.is_some());
+        (setup.changelogs, setup.keeps_taken) = (changelogs, self.options.observer.is_some());
         let runs_ahead = setup.time == Time::Waiting && self.plan.runs_ahead(id.subtopology);
         // A tool has set the offsets, and has dropped the times. The newest entry of a store tells
         // its time, unless the time was held back, or all input is to be processed again.

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::{Client, CommittedOffset, Offset, TopicPartition, TransactionalProducer};
+use client::{
+    Client, CommittedOffset, Error, ErrorCode, Offset, TopicPartition, TransactionalProducer,
+};
 use env::{Env, Mono};
 use topology::TaskError;
 use topology::runtime::TaskId;
@@ -158,9 +160,11 @@ impl<E: Env> Instance<E> {
         let done = self.in_flight.take().expect("the commit was in flight");
         (self.producer, self.failures) = (Some(producer), 0);
         let took = self.now().since(done.began);
+        let mut is_replaced = false;
         for ((store, partition), position) in positions {
             let key = (self.plan.stores()[store.0].name.clone(), Some(partition));
-            (self.catalog.edit(&key).positions).insert(partition, position.0);
+            let before = (self.catalog.edit(&key).positions).insert(partition, position.0);
+            is_replaced |= before >= Some(position.0);
         }
         self.store(Arc::unwrap_or_clone(done.writes)).await?;
         for running in self.running.values_mut() {
@@ -173,6 +177,11 @@ impl<E: Env> Instance<E> {
         self.report.add(done.counts, metrics);
         metrics.commits += 1;
         metrics.commit_time += took;
+        if is_replaced {
+            // The start of the tasks finds out what that means for their stores.
+            let text = "A changelog was deleted and created again.";
+            return Err(Error::server_with(ErrorCode::UNKNOWN_TOPIC_ID, Some(text)).into());
+        }
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use client::{ConsumerRecord, Offset, TimestampMs, TopicPartition};
 use env::Env;
 use topology::TaskError;
-use topology::runtime::{StoreId, StoreSpec, Task};
+use topology::runtime::{Changelog, StoreId, StoreSpec, Task};
 
 use super::Instance;
 use super::adopt::{Start, store_key};
@@ -20,8 +20,7 @@ pub(super) struct Restoring {
     pub readers: Vec<Reader>,
     /// Empty unless the task is active.
     pub starts: Vec<Start>,
-    /// The stores whose changelogs have records.
-    pub logged: Vec<StoreId>,
+    pub changelogs: Vec<Changelog>,
 }
 
 /// Follows one partition of the topic of a store.

@@ -19,20 +19,22 @@ impl<E: Env> Instance<E> {
             let inputs = lookup::inputs(&self.plan, id, &found.survey.sizes).into_iter();
             let offset = |at| Some(lookup::input_offset(&at, found.committed.get(&at)?));
             let offsets = Vec::from_iter(inputs.filter_map(offset));
-            for store in role
-                .stores(&self.plan)
-                .filter(|it| !found.has_records(it, id))
-            {
-                let (name, topic) = (&store.name, &store.topic);
-                let is_lost = offsets.iter().any(|it| it.has_logged(name));
+            for store in role.stores(&self.plan) {
+                let (name, topic, changelog) =
+                    (&store.name, &store.topic, found.changelog(store, id));
+                // A copy on another cluster has another id, and is no loss.
+                let is_replaced =
+                    |mark: i64| mark != changelog.mark && mark >> 32 == changelog.mark >> 32;
+                let mut marks = offsets.iter().filter_map(|it| it.logged(name));
+                let is_lost = marks.any(|it| is_replaced(it) || !changelog.has_records);
                 if is_lost && !self.plan.discards(name) {
                     return Err(StreamsError::Start(format!(
-                        "the store `{name}` had state, but partition {} of its changelog {topic} is empty. Restore that topic, or process all input again after `ottla group reset-streams {}`. To go on with an empty store, call `discard_store(\"{name}\")` on the topology",
-                        id.partition,
+                        "the store `{name}` had state, but its changelog {topic} was deleted or replaced. Process all input again after `ottla group reset-streams {}`. To go on with what the changelog has, such as a restored backup, call `discard_store(\"{name}\")` on the topology",
                         self.plan.application()
                     )));
                 }
-                if is_lost || !(offsets.is_empty() || found.known_stores.contains(name)) {
+                let is_new = !offsets.is_empty() && !found.known_stores.contains(name);
+                if (is_lost || is_new) && !changelog.has_records {
                     tracing::warn!(store = name, task = %id, "the store starts empty, so it lacks the input that was processed before");
                 }
             }

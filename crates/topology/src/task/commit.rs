@@ -82,7 +82,7 @@ impl Task {
         let logged = self.logged_entries();
         let mut optional = Vec::from_iter(shifted.filter(|(_, it)| *it != 0));
         optional.extend(ahead.map(|(_, it)| entry(it.seen.0)));
-        optional.extend(logged.iter().map(|it| (it.as_str(), 1)));
+        optional.extend(logged.iter().map(|(name, it)| (name.as_str(), *it)));
         let offset = |(index, next): (usize, Option<_>)| {
             let own = self.entries_of(index);
             let mut entries = slots.clone();
@@ -136,8 +136,8 @@ impl Task {
                 *cursor = key.clone();
             }
         }
-        if !buffer.is_empty() && !self.logged.contains(&store) {
-            self.logged.push(store);
+        for it in self.changelogs.iter_mut().filter(|it| it.store == store) {
+            it.has_records |= !buffer.is_empty();
         }
         let start = commit.changes.len();
         for (key, write) in buffer {

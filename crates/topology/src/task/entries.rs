@@ -9,7 +9,7 @@
 //! | `end N`, `time N`, `rank N`, `offset N` | a step of the records behind the offset that are processed |
 //! | `keys` | the partitioners that agree with the keys of a joined input |
 //! | `first partitions` | see [`InputOffset::first_size`] |
-//! | `STORE:logged` | 1 if the changelog has records |
+//! | `STORE:logged` | the mark of the changelog, if that has records |
 
 use std::collections::BTreeSet;
 
@@ -65,10 +65,10 @@ impl InputOffset {
         self.entry(FIRST_SIZE)?.try_into().ok()
     }
 
-    /// Whether the task had written the changelog of a store.
+    /// The mark of a store's changelog, if the task had written that.
     #[must_use]
-    pub fn has_logged(&self, store: &str) -> bool {
-        self.entry(&logged_entry(store)).is_some()
+    pub fn logged(&self, store: &str) -> Option<i64> {
+        self.entry(&logged_entry(store))
     }
 
     /// The names of the stores of the tasks that have committed these offsets.
@@ -125,9 +125,11 @@ impl Task {
         entries
     }
 
-    pub(super) fn logged_entries(&self) -> Vec<String> {
-        let names = self.logged.iter().map(|it| &self.plan.stores()[it.0].name);
-        names.map(|it| logged_entry(it)).collect()
+    pub(super) fn logged_entries(&self) -> Vec<(String, i64)> {
+        let written = self.changelogs.iter().filter(|it| it.has_records);
+        written
+            .map(|it| (logged_entry(&self.plan.stores()[it.store.0].name), it.mark))
+            .collect()
     }
 
     pub(super) fn restore_entries(&mut self, index: usize, offset: &InputOffset, has_times: bool) {

@@ -31,13 +31,12 @@ use self::calls::Calls;
 use self::entries::InputOffset;
 use self::failure::Waiting;
 use self::input::Input;
-use self::setup::{Refusal, Time};
+use self::setup::{Changelog, Refusal, Time};
 use self::work::{Output, Work};
 use crate::counters::{Counters, Dropped};
 use crate::error::{Fault, TaskError};
 use crate::formats::moment::Moment;
 use crate::graph::plan::Plan;
-use crate::state::StoreId;
 
 /// Identifies a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -89,8 +88,7 @@ pub struct Task {
     is_followed: bool,
     /// The limit for `future_max` that only operators with a time apply.
     future_default: Option<Duration>,
-    /// The stores whose changelogs have records.
-    logged: Vec<StoreId>,
+    changelogs: Vec<Changelog>,
     /// The last record, if an observer wants it.
     taken: Option<ConsumerRecord>,
     keeps_taken: bool,
@@ -159,7 +157,7 @@ impl Task {
             has_feeds: false,
             is_followed: false,
             future_default: None,
-            logged: Vec::new(),
+            changelogs: Vec::new(),
             taken: None,
             keeps_taken: false,
             unknown_times: Vec::new(),

@@ -27,8 +27,8 @@ pub struct Setup {
     pub future_default: Option<Duration>,
     /// Whether the task keeps its last record for [`Task::take_taken`].
     pub keeps_taken: bool,
-    /// The stores whose changelogs have records.
-    pub logged: Vec<StoreId>,
+    /// The changelogs of its stores.
+    pub changelogs: Vec<Changelog>,
     /// The records whose results a broker has refused.
     pub refused: Vec<Refusal>,
     /// Whether a fetch that fails stalls the task, instead of ending it. See [`Task::stall`].
@@ -37,6 +37,17 @@ pub struct Setup {
     pub restarts_times: bool,
     /// What the task commits as [`InputOffset::first_size`](super::entries::InputOffset::first_size), by topic.
     pub first_sizes: BTreeMap<Str, i32>,
+}
+
+/// What a task commits about a changelog, so that a later run notices its loss.
+#[derive(Clone, Copy, Debug)]
+pub struct Changelog {
+    /// Its store.
+    pub store: StoreId,
+    /// Tells the topic from another one with its name.
+    pub mark: i64,
+    /// Whether the task's partition has ever had a record.
+    pub has_records: bool,
 }
 
 /// What the time of a task follows.
@@ -81,7 +92,7 @@ impl Task {
         }
         self.waiting.retries = setup.retries_fetches;
         (self.keeps_taken, self.future_default) = (setup.keeps_taken, setup.future_default);
-        self.logged.clone_from(&setup.logged);
+        self.changelogs.clone_from(&setup.changelogs);
         self.set_up_placements();
         let plan = self.plan.clone();
         let stores = plan.subtopologies()[self.id.subtopology].stores.iter();

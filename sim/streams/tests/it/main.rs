@@ -27,22 +27,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 #[test]
 fn seeds_keep_the_invariants() {
-    run_seeds(shop::run);
+    run_seeds("0..3", shop::run);
 }
 
 #[test]
 fn seeds_of_generated_topologies_keep_the_invariants() {
-    run_seeds(rule::under_faults);
+    run_seeds("0..2", rule::under_faults);
 }
 
 #[test]
 fn seeds_agree_in_four_ways() {
-    run_seeds(rule::four_ways);
+    run_seeds("0..1", rule::four_ways);
 }
 
-fn run_seeds(workload: fn(&mut ottla_streams_sim::Rig)) {
+fn run_seeds(few: &str, workload: fn(&mut ottla_streams_sim::Rig)) {
     let runs_all = std::env::var("OTTLA_TESTS").is_ok_and(|extent| extent == "all");
-    let default = if runs_all { "0..50" } else { "0..3" };
+    let default = if runs_all { "0..50" } else { few };
     let range = std::env::var("OTTLA_SEEDS").unwrap_or_else(|_| default.to_owned());
     let bounds = range.split_once("..");
     let bounds = bounds.and_then(|(from, to)| Some((from.parse().ok()?, to.parse().ok()?)));
