@@ -174,13 +174,13 @@ def every_value_arrives(broker: Broker, worker: Worker, registry: str, *, is_sam
             copy = {"connector.class": "PostgresSink", **server.login(name + "_copy")}
             worker.put(f"values-{name}-copy", copy | reading | transforms | routed)
             for form in "parquet", "jsonl":
-                lake = {"connector.class": "ObjectSink", "store.location": str(broker.folder / name), "format": form}
+                lake = {"connector.class": "ObjectSink", "store.location": str(broker.folder / f"values-{name}"), "format": form}
                 worker.put(f"values-{name}-{form}", lake | reading | UNWRAP | {"rotate.schedule.interval.ms": "1000"})
         wait("the snapshots", lambda: all(copied(it) == count // 2 for it in ways))
         server.sql("kinds", inserts(200))
         expected = texts(server, "kinds")
         for name in ways:
-            folder = broker.folder / name
+            folder = broker.folder / f"values-{name}"
             wait(f"the changes in {name}", lambda name=name: copied(name) == count)
             different = sorted(set(expected) ^ set(texts(server, name + "_copy")))
             if ways[name][1].get("time.precision.mode") == "connect":
