@@ -22,9 +22,10 @@ type Configure = Arc<dyn Fn(Streams<SimEnv>) -> Streams<SimEnv> + Send + Sync>;
 /// An instance crashes in one of so many commits, while all faults strike.
 const COMMITS_PER_CRASH: u32 = 12;
 
-const SETTINGS: [(&str, &str); 7] = [
+const SETTINGS: [(&str, &str); 8] = [
     // The oracles need whole topics, also if their records have small timestamps.
     ("log.cleaner.enable", "false"),
+    ("log.retention.ms", "-1"),
     ("log.retention.check.interval.ms", "86400000"),
     // With Kafka's defaults, no fault would outlast a session.
     ("group.streams.min.session.timeout.ms", "3000"),

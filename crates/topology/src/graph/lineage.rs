@@ -58,7 +58,7 @@ impl Graph {
     pub(super) fn connect_topics(&mut self) {
         for sink in 0..self.nodes.len() {
             let topic = self.nodes[sink].sink.as_ref().filter(|it| !it.is_internal);
-            let reads = |it: &super::Node| Some(&it.source.as_ref()?.0.name == &topic?.name);
+            let reads = |it: &super::Node| Some(it.source.as_ref()?.0.name == topic?.name);
             let source = self.nodes.iter().position(|it| reads(it) == Some(true));
             if let Some(source) = source.filter(|it| !self.before(sink, Edges::ALL).contains(it)) {
                 self.nodes[source].writers.push(sink);
