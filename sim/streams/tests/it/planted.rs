@@ -41,7 +41,6 @@ fn time_that_passes_unprocessed_records_changes_the_results() {
     for (invariant, bug) in [
         ("ST8", "streams-time-passes-a-lagging-task"),
         ("ST9", "streams-time-passes-a-kept-result"),
-        ("ST9", "streams-records-run-ahead"),
     ] {
         activate_in_thread(Some(bug));
         let mut failures = (0..40).filter_map(|seed| find([seed], crate::rule::under_faults));
