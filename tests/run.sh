@@ -50,7 +50,7 @@ conformance() {
 }
 
 parts="conformance kill log-dirs clients groups transactions queues streams tools scripts cluster security monitoring console schemas schemas-clients packages backup moving links objects azure tiers connect connect-converters connect-sinks postgres postgres-lives quick-start launchers telemetry viewer"
-[ "$*" != sample ] || set -- kill transactions-sample tools cluster-sample security-sample monitoring console-sample schemas-sample packages-sample backup moving-sample links-sample objects tiers-sample streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
+[ "$*" != sample ] || set -- kill transactions-sample cluster-sample security-sample console-sample schemas-sample backup moving-sample links-sample objects tiers-sample streams-sample connect postgres-sample postgres-lives-sample connect-sinks-sample
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
