@@ -29,8 +29,7 @@ impl<E: Env> Instance<E> {
                 let is_lost = marks.any(|it| is_replaced(it) || !changelog.has_records);
                 if is_lost && !self.plan.discards(name) {
                     return Err(StreamsError::Start(format!(
-                        "the store `{name}` had state, but its changelog {topic} was deleted or replaced. Process all input again after `ottla group reset-streams {}`. To go on with what the changelog has, such as a restored backup, call `discard_store(\"{name}\")` on the topology",
-                        self.plan.application()
+                        "the store `{name}` had state, but its changelog {topic} was deleted or replaced. Process all input again after a reset with `ottla group reset-streams`. To go on with what the changelog has, such as a restored backup, call `discard_store(\"{name}\")` on the topology"
                     )));
                 }
                 let is_new = !offsets.is_empty() && !found.known_stores.contains(name);
