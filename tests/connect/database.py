@@ -130,6 +130,15 @@ class Postgres:
         if is_promoted:
             self.sql("postgres", "SELECT pg_promote()")
 
+    def follow(self, primary: Postgres, *options: str) -> None:
+        """Replaces the server with a standby of `primary`. It gets later changes only with the option -R."""
+        base = self.folder / "base"
+        subprocess.run(primary.command("pg_basebackup", "-c", "fast", "--no-sync", "-D", base, *options), check=True, cwd=self.folder, **self.owner)
+        with open(base / "postgresql.auto.conf", "a") as file:
+            file.write(f"port = {self.port}\nunix_socket_directories = '{self.folder}'\nhot_standby_feedback = on\n")
+        (base / "standby.signal").touch()
+        self.restore(base)
+
     def command(self, program: str, *arguments: object) -> list[str | Path]:
         return [self.programs / program, "-h", self.folder, "-p", str(self.port), "-U", "cdc", *map(str, arguments)]
 

@@ -118,6 +118,43 @@ def keyless_snapshot(server: Postgres, broker: Broker, worker: Worker) -> None:
 
 
 @story
+def open_transactions_on_a_standby(_: Postgres, broker: Broker, worker: Worker) -> None:
+    """A standby shows neither the locks nor the ids of open transactions. Their rows arrive once anyway."""
+    with Postgres(18) as primary, Postgres(18) as standby:
+        tables = "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE late (id int PRIMARY KEY); CREATE TABLE bag (id int, filler text)"
+        primary.create("far", f"{tables}; ALTER TABLE bag REPLICA IDENTITY FULL; INSERT INTO t VALUES (1); CREATE PUBLICATION ottla_far FOR TABLE t")
+        primary.sql("far", "INSERT INTO bag SELECT n, repeat('x', 500) FROM generate_series(1, 600) n")
+        standby.follow(primary, "-R")
+        gate, writer = Gate(standby.port, b"default_transaction_read_only"), Session(primary, "far")
+        worker.put("far", source(standby, "far", gate.port, **QUICK))
+        wait(worker, "the first row", lambda: primary.sql("far", "SELECT pg_log_standby_snapshot()") and changes(broker, "far.public.t") == ["r1"])
+
+        # This row is older than the table's place in the publication.
+        [xid] = writer("BEGIN; INSERT INTO late VALUES (1); SELECT pg_current_xact_id()")
+        primary.sql("far", "ALTER PUBLICATION ottla_far ADD TABLE late")
+        await_trouble(worker, "far", "public.late", f"transaction {xid} of the primary")
+        writer("COMMIT")
+        await_changes(worker, "far.public.late", "r1")
+
+        # This transaction begins behind that wait. It is open at the snapshot, and a later one has ended.
+        until("the session of the snapshots to end", lambda: len(standby.sql("far", f"SELECT 1 {OWN_SESSIONS}")) == 1)
+        gate.allow(0)
+        primary.sql("far", "ALTER PUBLICATION ottla_far ADD TABLE bag")
+        wait(worker, "the snapshot's session", lambda: gate.is_holding)
+        writer("BEGIN; INSERT INTO bag VALUES (-1)")
+        primary.sql("far", "INSERT INTO bag VALUES (-2)")
+        until("the standby", lambda: standby.sql("far", "SELECT 1 FROM bag WHERE id = -2"))
+        gate.allow(100_000)
+        wait(worker, "the first rows", lambda: values(broker, "far.public.bag") and gate.is_holding)
+        writer("COMMIT")
+        writer.close()
+        until("the standby", lambda: standby.sql("far", "SELECT 1 FROM bag WHERE id = -1"))
+        gate.allow()
+        await_rows(worker, primary, "far", "bag")
+        worker.call("DELETE", "/connectors/far")
+
+
+@story
 def odd_keys(server: Postgres, broker: Broker, worker: Worker) -> None:
     """Each kind of key gives each row once, in chunks of two rows. A key keeps its bytes when its default and its labels change."""
     keys = {

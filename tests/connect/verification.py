@@ -1,7 +1,6 @@
 """Stories about `ottla-connect verify`."""
 
 import json
-import subprocess
 import threading
 import time
 from collections import Counter
@@ -237,11 +236,7 @@ def verify_late_standby(server: Postgres, broker: Broker, worker: Worker) -> Non
     start(server, worker, "ahead", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
     report(worker, "ahead", 0)
     with Postgres() as standby:
-        base = standby.folder / "base"
-        subprocess.run(server.command("pg_basebackup", "-c", "fast", "--no-sync", "-D", base), check=True, cwd=standby.folder, **standby.owner)
-        (base / "postgresql.auto.conf").write_text(f"port = {standby.port}\nunix_socket_directories = '{standby.folder}'\n")
-        (base / "standby.signal").touch()
-        standby.restore(base)
+        standby.follow(server)
         server.sql("ahead", "INSERT INTO t VALUES (2)")
         report(worker, "ahead", 0)
         file = broker.folder / "standby.json"

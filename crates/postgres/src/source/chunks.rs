@@ -110,6 +110,8 @@ pub(super) enum Obstacle {
     Locked,
     /// The table is no longer as the last survey has seen it.
     Altered,
+    /// A standby ends transactions so often that it cannot say which of them a snapshot sees.
+    Restless,
     /// Its key is of no use after all.
     NeedsTransaction,
     /// The server refuses the query, for example for a missing privilege.

@@ -11,9 +11,9 @@ use super::chunks::{Choice, Chunk, Obstacle, Order, Scan};
 use super::events::{self, Beginning, Events, Provenance};
 use super::ledger::{Entry, Want};
 use super::offset::Progress;
-use super::survey::{self, Place};
+use super::survey::Place;
 use super::table::Table;
-use super::visibility::Visibility;
+use super::visibility::{self, Visibility};
 use super::{Task, catalog, is_full};
 use crate::pgoutput::{Lsn, Tuple};
 use crate::wire::{Connection, literal};
@@ -99,12 +99,13 @@ impl Snapshot {
         if want.is_announcement() {
             scan.skip();
         } else if order.is_none() {
-            let sql = format!(
-                "{}; SELECT pg_current_snapshot(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END",
-                survey::BEGIN
-            );
-            let row = session.query_one(&sql).await?;
-            seen = Some((row.get(0)?, row.get(1)?));
+            let view = visibility::begin(session).await?;
+            if !view.is_exact {
+                session.query("ROLLBACK").await?;
+                return Err(Obstacle::Restless);
+            }
+            let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
+            seen = Some((view.visibility, session.query_one(sql).await?.get(0)?));
         }
         let lsn = task.offset.position.0;
         let provenance = Provenance {

@@ -6,7 +6,7 @@ use connect::{Env, Error, Result};
 use super::ledger::Want;
 use super::offset::Offset;
 use super::slot::{self, Found};
-use super::watch::Watch;
+use super::watch::{self, Watch};
 use super::{Phase, Task, drift, explain_queries, history, publication, survey};
 use crate::pgoutput::Lsn;
 use crate::wire::{Connection, Purpose, identifier, literal};
@@ -139,18 +139,18 @@ async fn begin<E: Env>(
     start: Option<Lsn>,
     exported: Option<String>,
 ) -> Result<()> {
-    let import = exported
-        .as_ref()
-        .map(|name| format!("SET TRANSACTION SNAPSHOT {}", literal(name)));
-    session
-        .query(&format!(
-            "{}; {}",
-            survey::BEGIN,
-            import.unwrap_or_default()
-        ))
-        .await?;
-    let survey = task.survey(session).await?;
-    session.query("COMMIT").await?;
+    let survey = match exported {
+        Some(name) => {
+            let (begin, name) = (survey::BEGIN, literal(&name));
+            session
+                .query(&format!("{begin}; SET TRANSACTION SNAPSHOT {name}"))
+                .await?;
+            let survey = task.survey(session).await?;
+            session.query("COMMIT").await?;
+            survey
+        }
+        None => watch::take(task, session).await?,
+    };
     task.offset = Offset {
         position: (start.unwrap_or(survey.wal_end), 0),
         history: task.offset.history.take(),

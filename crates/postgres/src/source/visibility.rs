@@ -2,12 +2,20 @@
 //!
 //! A commit is in the WAL a moment before other sessions see it, and with a synchronous standby much earlier.
 //! So a position in the WAL cannot say what a query has seen.
+//!
+//! On a standby, `pg_current_snapshot()` lists no running transactions, so they seem to have ended. That is right for
+//! those in the stream, which a standby sends only after it has replayed them. For all others, use [`begin`].
 
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::survey::BEGIN;
 use crate::pgoutput::Malformed;
+use crate::wire::{Connection, Failure};
+
+/// How often [`begin`] tries to find a moment in which a standby ends no transaction.
+const ATTEMPTS_MAX: u32 = 100;
 
 /// The result of `pg_current_snapshot()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +23,48 @@ pub(super) struct Visibility {
     /// This transaction and all later ones had not ended.
     end: u64,
     running: Vec<u64>,
+}
+
+/// What a transaction sees.
+pub(super) struct View {
+    pub visibility: Visibility,
+    /// Otherwise it can also see some transactions that have ended while it began.
+    pub is_exact: bool,
+}
+
+/// Begins a transaction with [`BEGIN`].
+///
+/// A standby only says which transactions run at present. If that is the same before and after a snapshot is taken,
+/// it holds for the snapshot.
+pub(super) async fn begin(session: &mut Connection) -> Result<View, Failure> {
+    let sql = format!(
+        "{BEGIN}; SELECT s, pg_snapshot_xmin(s), pg_is_in_recovery() FROM pg_current_snapshot() s"
+    );
+    let row = session.query_one(&sql).await?;
+    let (visibility, oldest): (Visibility, u64) = (row.get(0)?, row.get(1)?);
+    let mut view = View {
+        is_exact: !row.is_true(2) || oldest == visibility.end,
+        visibility,
+    };
+    if !view.is_exact {
+        view.visibility = Visibility {
+            end: oldest,
+            running: Vec::new(),
+        };
+    }
+    for _ in 0..ATTEMPTS_MAX {
+        if view.is_exact {
+            break;
+        }
+        let look = view.visibility.successor_query();
+        let sql = format!("ROLLBACK; {BEGIN}; {look}; ROLLBACK; {BEGIN}; {look}");
+        let [before, after] = &session.query(&sql).await?[..] else {
+            return Err(Malformed.into());
+        };
+        view.visibility = before.get(0)?;
+        view.is_exact = view.visibility == after.get(0)?;
+    }
+    Ok(view)
 }
 
 impl Visibility {
@@ -27,6 +77,18 @@ impl Visibility {
     /// The oldest transaction that was running.
     pub fn xmin(&self) -> u32 {
         self.running.iter().copied().fold(self.end, u64::min) as u32
+    }
+
+    /// A query for the present visibility, which asks for the status of each transaction that this one does not see.
+    fn successor_query(&self) -> String {
+        let running = Vec::from_iter(self.running.iter().map(u64::to_string)).join(",");
+        format!(
+            "SELECT concat('0:', xend, ':', (SELECT string_agg(id::text, ',' ORDER BY id) \
+               FROM (SELECT unnest('{{{running}}}'::int8[]) UNION ALL SELECT generate_series({}, xend::text::int8 - 1)) ids(id) \
+               WHERE pg_xact_status(id::text::xid8) = 'in progress')) \
+             FROM pg_snapshot_xmax(pg_current_snapshot()) xend",
+            self.end
+        )
     }
 }
 

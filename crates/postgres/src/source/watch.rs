@@ -9,8 +9,8 @@ use env::Mono;
 use super::drift::{self, Probes};
 use super::ledger::{Ledger, Want};
 use super::publication::Failures;
-use super::survey::{self, Place, Survey};
-use super::visibility::Visibility;
+use super::survey::{Place, Survey};
+use super::visibility::{self, Visibility};
 use super::{Task, publication, shortfalls};
 use crate::pgoutput::Lsn;
 use crate::wire::{Connection, Row};
@@ -232,11 +232,15 @@ impl Watch {
     }
 }
 
-async fn take<E: Env>(task: &Task<E>, session: &mut Connection) -> Result<Survey> {
-    session.query(survey::BEGIN).await?;
+/// A survey of the present.
+pub(super) async fn take<E: Env>(task: &Task<E>, session: &mut Connection) -> Result<Survey> {
+    let visibility = visibility::begin(session).await?.visibility;
     let survey = task.survey(session).await?;
     session.query("COMMIT").await?;
-    Ok(survey)
+    Ok(Survey {
+        visibility,
+        ..survey
+    })
 }
 
 /// Looks into the leaves that have new files or are newly attached. `VACUUM FULL` and `CLUSTER` keep the ids of the

@@ -3,7 +3,8 @@
 //! Each row ends with its newest state, because these rules hold:
 //!
 //! 1. A table waits until the stream has passed the reason for its snapshot, and until the transactions have ended
-//!    that wrote to it then. Their first changes can be older than its place in the publication.
+//!    that wrote to it then. Their first changes can be older than its place in the publication. A standby does not
+//!    know who writes to which table, so there it waits for all transactions that were open.
 //! 2. A chunk sees all transactions that the stream has shown, and the stream waits until the chunk's rows are events.
 //!    So no row of a snapshot replaces a newer change. An older change can follow it, but so do all later ones.
 //! 3. A table without a useful key has one snapshot for all chunks. Its changes are deferred meanwhile: the offset
@@ -62,6 +63,8 @@ struct Waiting {
     changed_at: Lsn,
     /// The transactions that it waits for, once they are known.
     writers: Option<BTreeSet<String>>,
+    /// On a standby, it waits for the transactions whose ids are lower than this.
+    horizon: Option<u64>,
     /// When it has last made progress.
     since: Mono,
     not_before: Mono,
@@ -73,6 +76,14 @@ struct Writer {
     who: String,
     id: String,
     is_prepared: bool,
+}
+
+/// The transactions of the primary, as a standby knows them.
+#[derive(Clone, Copy)]
+struct Replayed {
+    /// All with a lower id have ended.
+    oldest: u64,
+    next: u64,
 }
 
 /// What becomes of a change.
@@ -139,10 +150,10 @@ impl Repeats {
             self.close_session().await;
             return Ok(());
         }
-        let writers = if task.options.streams {
-            writers(catalog).await?
+        let (writers, replayed) = if task.options.streams {
+            (writers(catalog).await?, replayed(catalog).await?)
         } else {
-            BTreeMap::new()
+            (BTreeMap::new(), None)
         };
         for oid in pending {
             let (changed_at, is_settled) =
@@ -153,6 +164,7 @@ impl Repeats {
                 .or_insert_with(|| Waiting::new(changed_at, now));
             if !is_settled || waiting.changed_at != changed_at {
                 (waiting.changed_at, waiting.writers, waiting.since) = (changed_at, None, now);
+                waiting.horizon = None;
             }
             if is_settled
                 && task
@@ -181,12 +193,16 @@ impl Repeats {
                 .keys()
                 .filter_map(|it| writers.get(it))
                 .flatten();
-            match waiting.blocker(present) {
-                Some(Writer { who, .. }) if now.since(waiting.since) > PATIENCE => {
-                    let cause = format!(
-                        "{} Its snapshot waits for {who}, which has an open transaction that writes to it.",
-                        want.cause
-                    );
+            let blocker = match replayed {
+                Some(replayed) => waiting.blocker_on_primary(replayed).map(|xid| {
+                    format!("the open transaction {xid} of the primary, because a standby cannot tell which tables that writes to")
+                }),
+                None => (waiting.blocker(present))
+                    .map(|it| format!("{}, which has an open transaction that writes to it", it.who)),
+            };
+            match blocker {
+                Some(blocker) if now.since(waiting.since) > PATIENCE => {
+                    let cause = format!("{} Its snapshot waits for {blocker}.", want.cause);
                     let trouble = Trouble::stall(
                         &entry.name,
                         cause.trim(),
@@ -425,6 +441,12 @@ impl Repeats {
                     return Ok(());
                 }
             }
+            Obstacle::Restless => self.explain(
+                task,
+                oid,
+                "It has no useful key, and the standby replays commits too quickly to tell which of them a snapshot sees.",
+                "Wait until the standby has caught up, or give the table a primary key.",
+            ),
             Obstacle::Refused(failure) => {
                 let (table, role) = (
                     watch.places.get(&oid),
@@ -520,6 +542,7 @@ impl Waiting {
         Waiting {
             changed_at,
             writers: None,
+            horizon: None,
             since: now,
             not_before: now,
             needs_transaction: false,
@@ -540,6 +563,12 @@ impl Waiting {
             writers.clear();
         }
         blocker
+    }
+
+    /// The oldest transaction that was open at the first call and still is, as `pg_stat_activity` shows its id.
+    fn blocker_on_primary(&mut self, replayed: Replayed) -> Option<u32> {
+        (replayed.oldest < *self.horizon.get_or_insert(replayed.next))
+            .then_some(replayed.oldest as u32)
     }
 }
 
@@ -659,6 +688,19 @@ async fn writers(catalog: &mut Connection) -> Result<BTreeMap<u32, Vec<Writer>>>
         });
     }
     Ok(writers)
+}
+
+/// `None` on a primary. The end of a snapshot can be lower than the ids of open transactions, so `age` gives the next id.
+async fn replayed(catalog: &mut Connection) -> Result<Option<Replayed>> {
+    let sql = "SELECT oldest, oldest::text::int8 + age(oldest::xid) FROM pg_snapshot_xmin(pg_current_snapshot()) oldest \
+        WHERE pg_is_in_recovery()";
+    let Some(row) = catalog.query(sql).await?.pop() else {
+        return Ok(None);
+    };
+    Ok(Some(Replayed {
+        oldest: row.get(0)?,
+        next: row.get(1)?,
+    }))
 }
 
 /// Whether a table that awaits the connector's first snapshot may have rows. Debezium marks the last row of all.

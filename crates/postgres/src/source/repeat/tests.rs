@@ -154,6 +154,14 @@ fn only_a_snapshot_that_nobody_has_asked_for_is_declined() {
 }
 
 #[test]
+fn on_a_standby_a_table_waits_for_all_transactions_that_were_open_at_first() {
+    let mut waiting = Waiting::new(Lsn(0), Mono(0));
+    let found = [(5, 8), (7, 12), (8, 12), (9, 20)]
+        .map(|(oldest, next)| waiting.blocker_on_primary(Replayed { oldest, next }));
+    assert_eq!(found, [Some(5), Some(7), None, None]);
+}
+
+#[test]
 fn a_table_waits_only_for_the_writers_that_it_had_at_first() {
     let writer = |id: &str| Writer {
         who: id.to_owned(),
