@@ -26,6 +26,8 @@ pub(super) struct Snapshot {
     /// What the transaction sees, if there is one, and an LSN behind all those commits.
     pub seen: Option<(Visibility, Lsn)>,
     reading: Reading,
+    /// When the newest chunk was requested.
+    pub requested_at: Mono,
     rows: std::vec::IntoIter<Bytes>,
     /// Whether `rows` are the last ones.
     is_ending: bool,
@@ -129,6 +131,7 @@ impl Snapshot {
             order,
             seen,
             reading: Reading::Idle(scan),
+            requested_at: task.now(),
             rows: Vec::new().into_iter(),
             is_ending: false,
             has_begun: false,
@@ -192,7 +195,7 @@ impl Snapshot {
                 let _ = sender.send((scan, session, result));
             }
         });
-        self.reading = Reading::Busy(receiver);
+        (self.reading, self.requested_at) = (Reading::Busy(receiver), env.clock().mono());
     }
 
     /// Waits for the chunk, and gives the session back with it. Returns false at `deadline`.

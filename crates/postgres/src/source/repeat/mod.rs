@@ -373,7 +373,8 @@ impl Repeats {
                 .receive(task, &mut self.session, deadline, batch)
                 .await?
             {
-                if snapshot.is_reading() {
+                // The table can have waited for its turn, or for the brokers, much longer than for this chunk.
+                if snapshot.is_reading() && task.now().since(snapshot.requested_at) > PATIENCE {
                     self.explain(
                         task,
                         oid,
