@@ -155,7 +155,8 @@ impl Naming {
             return Ok(name);
         }
         Err(Error::bad_record(format_args!(
-            "{name:.100?} cannot name a table or column: a name has 1 to {NAME_BYTES_MAX} bytes, and none is zero"
+            "{name:.100?} cannot name a table or column: a name has 1 to {NAME_BYTES_MAX} bytes, and none is zero. \
+             Give a table another name with table.name.format or RegexRouter, and a field with ReplaceField"
         )))
     }
 }
