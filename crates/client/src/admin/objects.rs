@@ -9,8 +9,9 @@ use protocol::delete_records_response::DeleteRecordsPartitionResult;
 use protocol::{DeleteRecordsRequest, DeleteRecordsResponse};
 use types::ErrorCode;
 
-use super::{Admin, by_topic};
+use super::Admin;
 use crate::cluster::{PerPartition, Repeat};
+use crate::metadata::by_topic;
 use crate::{Error, Result, TopicPartition};
 
 /// Records of a tiered partition that no object and no disk has.
