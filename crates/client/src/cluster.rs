@@ -274,11 +274,38 @@ impl<E: Env> Cluster<E> {
     /// # Errors
     /// No broker answers. If only a topic has an error, see [`Metadata::topic_error`].
     pub async fn refresh(&mut self, topics: Topics<'_>, deadline: Mono) -> Result<()> {
-        self.describe(topics, deadline).await.map(drop)
+        self.describe(topics, Repeat::Never, deadline).await?;
+        Ok(())
     }
 
-    /// The same. It also returns the response, so that another `Cluster` can apply it.
+    /// Sends metadata requests until a broker answers.
+    ///
+    /// # Errors
+    /// No broker answered before `deadline`.
+    pub async fn refresh_until(&mut self, topics: Topics<'_>, deadline: Mono) -> Result<()> {
+        self.describe(topics, Repeat::Always, deadline).await?;
+        Ok(())
+    }
+
+    /// Refreshes the metadata, and returns the response, so that another `Cluster` can apply it.
     pub(crate) async fn describe(
+        &mut self,
+        topics: Topics<'_>,
+        repeat: Repeat,
+        deadline: Mono,
+    ) -> Result<MetadataResponse> {
+        let mut backoff = Backoff::new(deadline);
+        loop {
+            match self.describe_once(topics, deadline).await {
+                Err(error) if error.is_retriable() && repeat != Repeat::Never => {
+                    self.pause(&mut backoff, error).await?
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn describe_once(
         &mut self,
         topics: Topics<'_>,
         deadline: Mono,
@@ -296,30 +323,6 @@ impl<E: Env> Cluster<E> {
     pub(crate) fn apply(&mut self, response: &MetadataResponse, all: bool) -> Result<()> {
         let now = self.now();
         self.metadata.apply(response, all, now)
-    }
-
-    /// Sends metadata requests until a broker answers.
-    ///
-    /// # Errors
-    /// No broker answered before `deadline`.
-    pub async fn refresh_until(&mut self, topics: Topics<'_>, deadline: Mono) -> Result<()> {
-        self.describe_until(topics, deadline).await.map(drop)
-    }
-
-    /// The same, with the response.
-    pub(crate) async fn describe_until(
-        &mut self,
-        topics: Topics<'_>,
-        deadline: Mono,
-    ) -> Result<MetadataResponse> {
-        let mut backoff = Backoff::new(deadline);
-        loop {
-            match self.describe(topics, deadline).await {
-                Ok(response) => return Ok(response),
-                Err(error) if error.is_retriable() => self.pause(&mut backoff, error).await?,
-                Err(error) => return Err(error),
-            }
-        }
     }
 
     /// Returns the leader of a partition and its epoch. Updates the metadata until there is a

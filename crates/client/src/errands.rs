@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use types::Mono;
 
 use crate::any_env::AnyEnv;
-use crate::{Cluster, Error, Result, Topics};
+use crate::{Cluster, Error, Repeat, Result, Topics};
 
 type Work = Box<dyn FnOnce(&mut Cluster<AnyEnv>) -> BoxFuture<'_, ()> + Send>;
 
@@ -85,7 +85,7 @@ impl Errands {
         self.start(move |cluster| {
             Box::pin(async move {
                 let topics = topics.as_deref().map_or(Topics::All, Topics::Named);
-                cluster.describe(topics, deadline).await
+                cluster.describe(topics, Repeat::Never, deadline).await
             })
         })
     }

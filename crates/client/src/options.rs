@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Mono, race};
 
 use crate::{Dialer, Error, Result};
 
@@ -85,17 +85,20 @@ impl ClientOptions {
     }
 }
 
-/// Cancels `work` after `timeout`. `what` names it in the error.
-pub(crate) async fn within<T>(
-    env: &impl Env,
-    timeout: Duration,
-    what: &str,
-    work: impl Future<Output = Result<T>>,
-) -> Result<T> {
-    let late = env.clock().sleep_until(env.clock().mono().after(timeout));
-    match race(work, late).await {
-        Either::First(result) => result,
-        Either::Second(()) => Err(Error::timeout(what, true)),
+/// The time at which a call gives up. It does not borrow the environment, so the call can consume its owner.
+pub(crate) struct TimeLimit<C>(C, Mono);
+
+impl<C: Clock> TimeLimit<C> {
+    pub fn after(env: &impl Env<Clock = C>, timeout: Duration) -> TimeLimit<C> {
+        TimeLimit(env.clock().clone(), env.clock().mono().after(timeout))
+    }
+
+    /// Cancels `work` at the limit. `what` names it in the error.
+    pub async fn on<T>(self, what: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+        match race(work, self.0.sleep_until(self.1)).await {
+            Either::First(result) => result,
+            Either::Second(()) => Err(Error::timeout(what, true)),
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use super::protocol_data::{
 use super::steps::Coordinator;
 use super::{Assignor, GroupConsumer, GroupMetadata, Phase, Polled};
 use crate::any_env::AnyEnv;
-use crate::cluster::{CoordinatorKind, Lane, Topics};
+use crate::cluster::{CoordinatorKind, Lane, Repeat, Topics};
 use crate::errands::{Errand, Errands};
 use crate::metadata::Metadata;
 use crate::{Connection, Error, Result, TopicPartition};
@@ -452,7 +452,7 @@ fn describe_until(errands: &Errands, topics: Vec<Str>) -> Errand<MetadataRespons
         Box::pin(async move {
             let deadline = cluster.deadline();
             cluster
-                .describe_until(Topics::Named(&topics), deadline)
+                .describe(Topics::Named(&topics), Repeat::Always, deadline)
                 .await
         })
     })

@@ -17,7 +17,7 @@ use types::{ErrorCode, Mono};
 
 use crate::errands::{Errand, Errands};
 use crate::metrics::GroupMetrics;
-use crate::options::within;
+use crate::options::TimeLimit;
 use crate::producer::AbortSignal;
 use crate::{
     ClientOptions, Consumer, ConsumerOptions, ConsumerRecord, CoordinatorKind, Error, Result,
@@ -576,13 +576,8 @@ impl<E: Env> GroupConsumer<E> {
     /// # Errors
     /// As [`GroupConsumer::close`], or [`Error::Timeout`].
     pub async fn close_within(self, timeout: Duration) -> Result<()> {
-        within(
-            &self.env.clone(),
-            timeout,
-            "closing the consumer",
-            self.close(),
-        )
-        .await
+        let limit = TimeLimit::after(&self.env, timeout);
+        limit.on("closing the consumer", self.close()).await
     }
 }
 

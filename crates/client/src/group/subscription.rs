@@ -9,7 +9,7 @@ use futures_util::Stream;
 use super::commits::forgive_rebalance;
 use super::{GroupConsumer, Polled, Progress};
 use crate::metrics::GroupMetrics;
-use crate::options::within;
+use crate::options::TimeLimit;
 use crate::{
     ConsumerRecord, Error, ErrorCode, Result, TopicPartition, Transaction, TransactionError,
 };
@@ -214,13 +214,8 @@ impl<E: Env, L: RebalanceListener<E>> Subscription<E, L> {
     /// # Errors
     /// As [`Subscription::close`], or [`Error::Timeout`].
     pub async fn close_within(self, timeout: Duration) -> Result<()> {
-        within(
-            &self.member.env.clone(),
-            timeout,
-            "closing the consumer",
-            self.close(),
-        )
-        .await
+        let limit = TimeLimit::after(&self.member.env, timeout);
+        limit.on("closing the consumer", self.close()).await
     }
 
     async fn records(&mut self, records_max: usize) -> Result<Vec<ConsumerRecord>> {

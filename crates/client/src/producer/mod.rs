@@ -31,7 +31,7 @@ use types::{ErrorCode, Mono, TimestampMs};
 
 use crate::any_env::AnyEnv;
 use crate::metrics::ProducerMetrics;
-use crate::options::{ClientOptions, within};
+use crate::options::{ClientOptions, TimeLimit};
 use crate::{Error, Outcome, Result};
 
 mod delivery;
@@ -396,13 +396,10 @@ impl<E: Env> Producer<E> {
     /// # Errors
     /// [`Error::Timeout`] if this takes longer than `timeout`. The records are still delivered.
     pub async fn flush(&self, timeout: Duration) -> Result<()> {
-        within(
-            &self.env,
-            timeout,
-            "flushing the producer",
-            self.flushed().map(Ok),
-        )
-        .await
+        let limit = TimeLimit::after(&self.env, timeout);
+        limit
+            .on("flushing the producer", self.flushed().map(Ok))
+            .await
     }
 
     async fn flushed(&self) {

@@ -39,7 +39,7 @@ use protocol::Str;
 use self::fetcher::Fetcher;
 use self::membership::Membership;
 use crate::cluster::Cluster;
-use crate::options::within;
+use crate::options::TimeLimit;
 use crate::{ClientOptions, ConsumerRecord, Error, Result};
 
 /// Options of a share consumer.
@@ -223,12 +223,7 @@ impl<E: Env> ShareConsumer<E> {
     /// # Errors
     /// As [`ShareConsumer::close`], or [`Error::Timeout`].
     pub async fn close_within(self, timeout: Duration) -> Result<()> {
-        within(
-            &self.cluster.env().clone(),
-            timeout,
-            "closing the consumer",
-            self.close(),
-        )
-        .await
+        let limit = TimeLimit::after(self.cluster.env(), timeout);
+        limit.on("closing the consumer", self.close()).await
     }
 }

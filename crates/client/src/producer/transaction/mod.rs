@@ -17,7 +17,7 @@ use types::{ProducerEpoch, ProducerId};
 use super::{Delivery, Handle, Producer, ProducerOptions, ProducerRecord, producer_ended};
 use crate::any_env::AnyEnv;
 use crate::metrics::ProducerMetrics;
-use crate::options::within;
+use crate::options::TimeLimit;
 use crate::{ClientOptions, CommittedOffset, Error, GroupConsumer, GroupMetadata, TopicPartition};
 
 mod aborts;
@@ -228,13 +228,8 @@ impl<E: Env> TransactionalProducer<E> {
     /// # Errors
     /// As [`TransactionalProducer::close`], or [`Error::Timeout`].
     pub async fn close_within(self, timeout: Duration) -> Result<(), Error> {
-        within(
-            &self.producer.env.clone(),
-            timeout,
-            "closing the producer",
-            self.close(),
-        )
-        .await
+        let limit = TimeLimit::after(&self.producer.env, timeout);
+        limit.on("closing the producer", self.close()).await
     }
 
     async fn order<T>(&self, order: impl FnOnce(oneshot::Sender<T>) -> Order) -> Result<T, Error> {
