@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 extern crate client as ottla_client;
-extern crate env as ottla_env;
 
 mod rig;
 

@@ -3,7 +3,9 @@
 //! **The API of this crate** is everything in this documentation. Later releases keep it.
 //!
 //! It works with any Kafka broker. It uses the clock, the network and randomness only through
-//! [`env::Env`], so the simulator can run it unchanged. It does not depend on the broker.
+//! [`Env`], so the simulator can run it unchanged. It does not depend on the broker. A service that
+//! runs in the simulator sleeps with [`Clock`], starts tasks with [`Spawner`], and waits for the
+//! first of two events with [`race`].
 //!
 //! Start with a [`Client`]: in a tokio program, `Client::new(&TokioEnv::current()?, "localhost")?`,
 //! with `TokioEnv` from `ottla-env-tokio`. There are guides for those who come
@@ -121,7 +123,7 @@ pub use producer::{
 // Types of other crates that appear in this one's interface.
 pub use bytes::Bytes;
 pub use channel::{Credentials, Dialer};
-pub use env::Env;
+pub use env::{Clock, Either, Env, Mono, Spawner, Task, Wall, race};
 pub use protocol::Str;
 pub use records::{Codec, Header, TimestampType};
 pub use security;

@@ -12,8 +12,7 @@ mod ottla_sim {
 
 use std::time::Duration;
 
-use ottla_client::{Client, ConsumerRecord, Env, ProducerRecord};
-use ottla_env::Clock;
+use ottla_client::{Client, Clock, ConsumerRecord, Env, ProducerRecord};
 
 async fn invoicer(client: Client<impl Env>) -> Result<(), Box<dyn std::error::Error>> {
     let (out, clock) = (client.producer()?, client.env().clock());
