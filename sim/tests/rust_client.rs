@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use env::{Clock, Either, Env, Mono, race};
 use futures_util::{FutureExt, TryStreamExt};
-use ottla_client::admin::{ConfigChange, Resource, ResourceKind};
+use ottla_client::admin::{ConfigChange, NewTopic, Resource, ResourceKind, TopicRef};
 use ottla_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use ottla_client::{
     Client, Config, Consumer, ConsumerRecord, GroupConsumer, GroupProtocol, Offset, OffsetSpec,
-    Partitioner, ProducerRecord, RebalanceListener, Result, Start, Subscription, TopicPartition,
-    TransactionError, TrySendError,
+    Partitioner, ProducerRecord, RebalanceListener, Reset, Result, Start, Subscription,
+    TopicPartition, TransactionError, TrySendError,
 };
 use ottla_sim::{SimEnv, check};
 
@@ -57,6 +57,19 @@ impl Site {
         let producer = Client::with_config(&self.env, config).producer().unwrap();
         let record = ProducerRecord::new("t", vec![7; 100]).partition(partition);
         producer.send_all(vec![record; count]).await.unwrap();
+    }
+
+    /// Deletes `t`, and creates it again after `pause`, with `count` records.
+    async fn replace_topic(&self, pause: Duration, count: usize) {
+        let (mut admin, clock) = (self.client().admin(), self.env.clock());
+        admin
+            .delete_topics(&[TopicRef::Name("t".into())])
+            .await
+            .unwrap();
+        clock.sleep_until(clock.mono().after(pause)).await;
+        let topic = NewTopic::new("t").partitions(2);
+        admin.create_topics(&[topic], false).await.unwrap();
+        self.write(0, count).await;
     }
 
     fn consumer(&self) -> Consumer<SimEnv> {
@@ -266,6 +279,47 @@ fn fetched_records_come_before_a_reset() {
         // These are the responses to the two fetches from before the trim.
         assert_eq!(offsets(&read), Vec::from_iter(0..32));
     });
+}
+
+#[test]
+fn a_topic_that_is_created_again_is_read_from_its_start() {
+    run(|mut site| async move {
+        site.write(0, 3).await;
+        let mut consumer = site.consumer();
+        site.config.consumer.reset = Reset::Fail;
+        let mut strict = site.consumer();
+        for consumer in [&mut consumer, &mut strict] {
+            assert_eq!(consumer.poll(SECOND).await.unwrap().len(), 3);
+        }
+        // The first new topic has the old position, and the second ends before it.
+        for count in [5, 2] {
+            site.replace_topic(Duration::ZERO, count).await;
+            let records = consumer.poll(5 * SECOND).await.unwrap();
+            assert_eq!(offsets(&records), Vec::from_iter(0..count as i64));
+            let error = strict.poll(5 * SECOND).await.unwrap_err();
+            assert!(error.to_string().contains("created again"), "{error}");
+        }
+        strict.seek(&at(0), Start::Offset(Offset(1), None)).unwrap();
+        strict.unassign(&at(1));
+        assert_eq!(offsets(&strict.poll(5 * SECOND).await.unwrap()), [1]);
+    });
+}
+
+#[test]
+fn a_member_does_not_commit_its_old_position_for_a_new_topic() {
+    for protocol in PROTOCOLS {
+        run(|site| async move {
+            site.write(0, 3).await;
+            let group = site.client().group("g").from_earliest().protocol(protocol);
+            let mut member = group.subscribe(["t"]).unwrap();
+            assert_eq!(member.next().await.unwrap().len(), 3);
+            let read = async { offsets(&member.next().await.unwrap()) };
+            // An automatic commit is due while the topic is gone.
+            let replace = site.replace_topic(6 * SECOND, 5);
+            let (read, ()) = futures_util::future::join(read, replace).await;
+            assert_eq!(read, [0, 1, 2, 3, 4], "{protocol:?}");
+        });
+    }
 }
 
 #[test]

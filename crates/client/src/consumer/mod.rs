@@ -25,6 +25,8 @@
 //! Invariants:
 //! * Records of a partition are returned in the order of their offsets, and only once, unless the
 //!   caller seeks.
+//! * A position belongs to the topic that has served it. If that topic is deleted and created again, the consumer reads
+//!   the new one from its start. With [`Reset::Fail`], polls fail until the caller seeks.
 //! * Responses to requests from before a seek or a new assignment are ignored.
 //!
 //! For members of a group, see [`crate::group`].
@@ -36,7 +38,7 @@ use env::{Clock, Either, Env, Spawner, race};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::FetchResponse;
-use types::{LeaderEpoch, Mono, Offset, mutant};
+use types::{LeaderEpoch, Mono, Offset, Uuid, mutant};
 
 use crate::cluster::{Cluster, QUIET_TRIES};
 use crate::errands::Errands;
@@ -87,6 +89,8 @@ impl LogState {
 #[derive(Debug)]
 struct Assigned {
     start: Start,
+    /// The topic that has served the position. `None` before the first response after a seek.
+    topic: Option<Incarnation>,
     first_returned: Option<Offset>,
     /// Changes with each seek.
     token: u64,
@@ -102,6 +106,21 @@ struct Assigned {
     fetched_at: Option<Mono>,
     /// The replica that the leader has named (KIP-392), and when to ask the leader again.
     preferred: Option<(i32, Mono)>,
+}
+
+/// Tells a topic from an earlier one with the same name.
+#[derive(Clone, Copy, Debug)]
+struct Incarnation {
+    /// A hash of the cluster's id.
+    cluster: u64,
+    id: Uuid,
+}
+
+impl Incarnation {
+    /// A copy on another cluster has another id, but the same offsets.
+    fn replaces(self, earlier: Incarnation) -> bool {
+        self.cluster == earlier.cluster && self.id != earlier.id
+    }
 }
 
 #[derive(Debug, Default)]
@@ -138,6 +157,8 @@ fn first_offsets(records: &[ConsumerRecord]) -> Vec<(&TopicPartition, Offset)> {
 struct Asked {
     token: u64,
     position: Offset,
+    /// `None` if the request has named the topic without its id.
+    topic: Option<Incarnation>,
     is_leader: bool,
     /// Another consumer has read up to the position, from a newer leader than ours (KIP-320).
     is_leader_outdated: bool,
@@ -228,6 +249,7 @@ impl<E: Env> Consumer<E> {
             self.turns.remove(&at);
             let assigned = Assigned {
                 start,
+                topic: None,
                 first_returned: None,
                 token: self.token(),
                 paused: false,
@@ -280,6 +302,12 @@ impl<E: Env> Consumer<E> {
     /// The offset of the first record that was returned since the partition was assigned.
     pub(crate) fn first_returned(&self, at: &TopicPartition) -> Option<Offset> {
         self.partitions.get(at)?.first_returned
+    }
+
+    /// Whether the last metadata lack the topic to which the position belongs.
+    pub(crate) fn has_lost_topic(&self, at: &TopicPartition) -> bool {
+        let topic = self.partitions.get(at).and_then(|it| it.topic);
+        topic.is_some_and(|it| self.cluster.metadata().name_of(it.id).is_none())
     }
 
     /// How many offsets are readable behind the position, as of the last fetch.
@@ -533,6 +561,7 @@ impl Assigned {
 
     fn seek(&mut self, start: Start, token: u64) {
         self.start = start;
+        self.topic = None;
         self.token = token;
         self.buffer = Buffer::default();
         self.is_stalled = false;

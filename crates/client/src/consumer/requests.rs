@@ -9,7 +9,7 @@ use protocol::{FetchRequest, Str};
 use types::Uuid;
 
 use super::session::Wanted;
-use super::{Asked, Consumer, Event, Fetched};
+use super::{Asked, Consumer, Event, Fetched, Incarnation};
 use crate::errands::Errand;
 use crate::metadata::ByBroker;
 use crate::{Connection, Error, Result, TopicPartition};
@@ -134,6 +134,7 @@ impl<E: Env> Consumer<E> {
         let by_id = partitions.iter().all(|at| !id_of(at).is_zero());
         let version_max = if by_id { i16::MAX } else { 12 };
         let version = connection.version::<FetchRequest>(0, version_max)?;
+        let cluster = types::mutants::hash(metadata.cluster_id.as_deref().unwrap_or_default());
         let mut wanted = BTreeMap::new();
         let mut asked = BTreeMap::new();
         for at in partitions {
@@ -170,6 +171,10 @@ impl<E: Env> Consumer<E> {
                 Asked {
                     token,
                     position,
+                    topic: (!topic_id.is_zero()).then_some(Incarnation {
+                        cluster,
+                        id: topic_id,
+                    }),
                     is_leader: id == leader_id,
                     is_leader_outdated,
                 },

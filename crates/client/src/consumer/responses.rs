@@ -9,7 +9,7 @@ use types::{ErrorCode, Offset, mutant, sometimes};
 
 use super::decode::{Reading, position, visit};
 use super::{Asked, Consumer, Fetched, LogState, Reset, Start};
-use crate::{Error, Isolation, Result, TopicPartition};
+use crate::{Error, Isolation, OffsetSpec, Result, TopicPartition};
 
 impl<E: Env> Consumer<E> {
     pub(super) fn on_fetched(&mut self, fetched: Fetched) -> Result<()> {
@@ -111,11 +111,16 @@ impl<E: Env> Consumer<E> {
         let mut code = ErrorCode(data.error_code);
         let refuses_position =
             code == ErrorCode::OFFSET_OUT_OF_RANGE || data.diverging_epoch.end_offset >= 0;
-        let is_final = refuses_position || !(code.is_none() || code.is_retriable());
+        let is_replaced = (code.is_none() || refuses_position)
+            && (asked.topic.zip(assigned.topic)).is_some_and(|(new, old)| new.replaces(old));
+        let is_final = is_replaced || refuses_position || !(code.is_none() || code.is_retriable());
         if is_final && !assigned.buffer.is_empty() {
             // The buffered records come before a reset or an error.
             assigned.is_stalled = true;
             return Ok(());
+        }
+        if is_replaced {
+            return self.topic_replaced(at);
         }
         if refuses_position && asked.is_leader_outdated && !mutant!("OWN-7a62e") {
             sometimes!(Rare: "a consumer doubts out of range of an old leader");
@@ -186,6 +191,7 @@ impl<E: Env> Consumer<E> {
             }
             return Ok(());
         }
+        assigned.topic = asked.topic.or(assigned.topic);
         assigned.tries = 0;
         assigned.trouble = None;
         let log_start = Offset(data.log_start_offset);
@@ -242,6 +248,23 @@ impl<E: Env> Consumer<E> {
         };
         self.hold_back(at, None);
         Err(Error::protocol("the leader", damage))
+    }
+
+    /// All records of the new topic came after the consumer had started, so even [`Reset::Latest`] reads them.
+    fn topic_replaced(&mut self, at: &TopicPartition) -> Result<()> {
+        if self.options.reset == Reset::Fail {
+            self.hold_back(at, None);
+            let text = format!("The topic of {at} was deleted and created again.");
+            return Err(Error::server_with(
+                ErrorCode::OFFSET_OUT_OF_RANGE,
+                Some(&text),
+            ));
+        }
+        tracing::warn!(%at, "the topic was deleted and created again; reading it from its start");
+        if let Some(assigned) = self.partitions.get_mut(at) {
+            (assigned.first_returned, assigned.log) = (None, None);
+        }
+        self.seek(at, Start::Place(OffsetSpec::Earliest))
     }
 
     fn out_of_range(&mut self, at: &TopicPartition, position: Offset) -> Result<()> {

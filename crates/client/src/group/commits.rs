@@ -63,7 +63,7 @@ impl<E: Env> GroupConsumer<E> {
     /// Commits the positions as the next step of the poll. If that fails, it is tried again later, or the next owner
     /// reads the records again.
     pub(super) fn commit_quietly(&mut self) {
-        let positions = self.positions();
+        let positions = self.automatic_positions();
         if positions.is_empty() || self.generation() < 0 {
             return;
         }
@@ -74,6 +74,13 @@ impl<E: Env> GroupConsumer<E> {
             }
             Ok(())
         });
+    }
+
+    /// A commit names its topics. So the position in a deleted topic would count for the next topic of that name.
+    pub(super) fn automatic_positions(&self) -> Offsets {
+        let mut positions = self.positions();
+        positions.retain(|at, _| !self.consumer.has_lost_topic(at));
+        positions
     }
 
     pub(super) fn committer(&self) -> Committer {

@@ -555,7 +555,10 @@ impl<E: Env> GroupConsumer<E> {
         (self.classic.heartbeat, self.step) = (None, None);
         self.give_up_revoked();
         let committed = match self.options.auto_commit {
-            Some(_) if self.generation() >= 0 => self.commit_positions().await,
+            Some(_) if self.generation() >= 0 => {
+                self.follow_aborts();
+                self.commit(&self.automatic_positions()).await
+            }
             _ => Ok(()),
         };
         self.progress = None;
