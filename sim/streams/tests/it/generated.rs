@@ -108,7 +108,7 @@ impl Builder<'_> {
 
     fn operator(&mut self, stream: &Texts) -> Texts {
         let (name, size) = (self.name(), (200 + 2 * self.below(400)) * MILLISECOND);
-        let kinds = if self.has_ties { 8 } else { 15 };
+        let kinds = if self.has_ties { 8 } else { 17 };
         match self.below(kinds) {
             0 => stream.filter(|_, value| !digest(value).is_multiple_of(4)),
             1 => {
@@ -152,6 +152,7 @@ impl Builder<'_> {
             11 => self.deduplicate(stream, &name),
             12 => self.batches(stream, &name, size),
             13 => stream.map_async(3, |value| async move { Ok::<_, String>(mix(&value, 0)) }),
+            14 | 15 => self.foreign_join(stream, &name),
             _ => {
                 let totals = stream.group_by(&name, Utf8, Utf8, |key, _| key.clone());
                 let totals = totals
@@ -186,6 +187,29 @@ impl Builder<'_> {
         // A record can be the last one of several windows.
         self.has_ties = true;
         finals
+    }
+
+    /// Some rows have no foreign key, some have one without a row, and both tables have deletions.
+    fn foreign_join(&mut self, stream: &Texts, name: &str) -> Texts {
+        let rows = |stream: &Texts, side: &str| {
+            let table = stream.to_table(&format!("{name}-{side}"), Utf8, Utf8);
+            table.filter(|_, value| !digest(value).is_multiple_of(5))
+        };
+        let (left, right) = (rows(stream, "left"), rows(&self.side(), "right"));
+        let foreign = |value: &String| match digest(value) % 7 {
+            6 => None,
+            key => Some(format!("k{}", key % 3 * 3)),
+        };
+        let joined = match self.below(3) {
+            0 => left.left_join_foreign(name, &right, foreign, Utf8, |a, b| mix(a, b)),
+            _ => left.join_foreign(name, &right, foreign, Utf8, |a, b| mix(a, b)),
+        };
+        if self.below(2) == 0 {
+            self.has_ties = true;
+            return joined.to_stream().map_values(|it| mix(&it, 0));
+        }
+        let look_up = |value, row: Option<String>| mix(&value, row);
+        (self.side()).left_join(&format!("{name}-join"), &joined, look_up)
     }
 
     fn deduplicate(&mut self, stream: &Texts, name: &str) -> Texts {
