@@ -28,6 +28,7 @@ mod view;
 
 mod limits;
 mod lookup;
+mod past;
 mod progress;
 mod topics;
 

@@ -13,13 +13,14 @@ use topology::runtime::{Known, TopicFacts, Topics};
 use crate::lock;
 use crate::topics::{self, Sizes};
 
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
     "cleanup.policy",
     "delete.retention.ms",
     "max.message.bytes",
     "message.timestamp.after.max.ms",
     "message.timestamp.before.max.ms",
     "message.timestamp.type",
+    "retention.ms",
 ];
 /// The producer counts up to so many bytes more for a record than a broker does.
 const ESTIMATE_BYTES: usize = 40;
@@ -98,6 +99,36 @@ impl Settings {
                     ),
                     None => error,
                 })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the retention of a changelog with windows that Java, a restore or an earlier build has made.
+    /// The application purges it itself.
+    pub async fn lift_retention<E: Env>(
+        &self,
+        client: &Client<E>,
+        plan: &Plan,
+    ) -> Result<(), Error> {
+        let is_chosen = |name| {
+            plan.changelog_settings(name)
+                .any(|(key, _)| key == "retention.ms")
+        };
+        let stores = (plan.stores().iter()).filter(|it| it.has_windows() && !is_chosen(&it.name));
+        let limited = stores.filter(|it| self.number(&it.topic, "retention.ms") >= Some(0));
+        let lift = || {
+            vec![(
+                "retention.ms".to_owned(),
+                ConfigChange::Set("-1".to_owned()),
+            )]
+        };
+        let changes = Vec::from_iter(limited.map(|it| (Resource::topic(it.topic.clone()), lift())));
+        if !changes.is_empty() {
+            for (topic, result) in client.admin().alter_configs(&changes, false).await? {
+                if let Err(error) = result {
+                    tracing::warn!(topic = %topic.name, %error, "the changelog loses open windows during a long stop; give it retention.ms=-1");
+                }
             }
         }
         Ok(())

@@ -8,13 +8,14 @@ use std::ops::Range;
 
 use client::{
     Client, Cluster, CommittedOffset, Error, ErrorCode, Isolation, Offset, OffsetSpec, Str,
-    TopicPartition, Topics, Uuid,
+    TopicPartition, Uuid,
 };
 use env::Env;
 use topology::Plan;
 use topology::runtime::{Changelog, InputOffset, StoreSpec, TaskId};
 
 use crate::limits::Settings;
+use crate::past;
 use crate::topics::{self, Sizes};
 
 /// Kafka's default, for an application that may not read the settings of its topics.
@@ -66,6 +67,8 @@ pub(crate) struct Found {
     pub first_sizes: Sizes,
     /// The names of the stores that the application has had.
     pub known_stores: BTreeSet<String>,
+    /// A changelog that has state although the group has no offsets.
+    pub without_offsets: Option<Str>,
     pub cluster_id: String,
 }
 
@@ -168,10 +171,14 @@ pub(crate) async fn look_up<E: Env>(
     plan: Plan,
     dead_letters: Option<Str>,
     roles: Vec<Role>,
+    is_first: bool,
 ) -> Result<Found, Error> {
     let mut cluster = connect(&client);
     let mut survey = survey(&client, &mut cluster, &plan, dead_letters, &roles).await?;
     survey.settings.apply(&client, &plan).await?;
+    if is_first {
+        survey.settings.lift_retention(&client, &plan).await?;
+    }
     let sizes = survey.sizes.clone();
     let (mut found, mut read, mut restored) = (Found::default(), Vec::new(), Vec::new());
     for role in &roles {
@@ -190,6 +197,9 @@ pub(crate) async fn look_up<E: Env>(
             found.topic_ids.insert(store.topic.clone(), id);
         }
     }
+    if is_first {
+        found.without_offsets = past::without_offsets(&client, &mut cluster, &plan, &sizes).await?;
+    }
     if !read.is_empty() {
         let (group, deadline) = (Str::from(plan.application()), cluster.deadline());
         for (at, offset) in (cluster.fetch_offsets(&group, Some(&read), true, deadline)).await? {
@@ -201,7 +211,7 @@ pub(crate) async fn look_up<E: Env>(
             .as_deref()
             .unwrap_or_default()
             .to_owned();
-        found.known_stores = known_stores(&mut cluster, &plan).await?;
+        found.known_stores = past::known_stores(&client, &mut cluster, &plan).await?;
     }
     for at in read.iter().filter(|it| plan.starts_at_end(&it.topic)) {
         if !found.first_sizes.contains_key(&at.topic) {
@@ -219,42 +229,6 @@ pub(crate) async fn look_up<E: Env>(
         survey,
         ..found
     })
-}
-
-/// The offsets of the group name them. Those of Java or of a tool do not, so the changelogs do.
-async fn known_stores<E: Env>(
-    cluster: &mut Cluster<E>,
-    plan: &Plan,
-) -> Result<BTreeSet<String>, Error> {
-    let (group, deadline) = (Str::from(plan.application()), cluster.deadline());
-    let all = cluster.fetch_offsets(&group, None, false, deadline).await?;
-    let all = Vec::from_iter(
-        all.iter()
-            .filter_map(|(at, it)| Some(input_offset(at, it.as_ref().ok()?))),
-    );
-    let mut known = InputOffset::stores(&all);
-    if all.is_empty() || !known.is_empty() {
-        return Ok(known);
-    }
-    cluster.refresh(Topics::All, cluster.deadline()).await?;
-    let store = |topic: &str| {
-        let name = topic.strip_prefix(plan.application())?.strip_prefix('-')?;
-        Some(name.strip_suffix("-changelog")?.to_owned())
-    };
-    let changelogs = cluster
-        .metadata()
-        .topics()
-        .filter(|it| store(&it.name).is_some());
-    let partitions = Vec::from_iter(changelogs.flat_map(|topic| {
-        (0..topic.partitions.len() as i32).map(|it| TopicPartition::new(topic.name.clone(), it))
-    }));
-    let ends = offsets(cluster, &partitions, OffsetSpec::Latest).await?;
-    let written = partitions
-        .iter()
-        .zip(ends)
-        .filter(|(_, end)| *end > Offset(0));
-    known.extend(written.filter_map(|(at, _)| store(&at.topic)));
-    Ok(known)
 }
 
 /// The offset of any partition can say it. Without one, this is the first start.

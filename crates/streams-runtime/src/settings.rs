@@ -34,12 +34,9 @@ pub(crate) fn configure<E: Env>(
         Some("purge_interval must be above zero".to_owned())
     } else if own_timeout.is_some_and(|own| own != timeout) {
         Some("transaction.timeout.ms of the client differs from `transaction_timeout`; set one of them".to_owned())
-    } else if let Some(name) = plan
-        .operator_without_order()
-        .filter(|_| !options.has_javas_time)
-    {
+    } else if let Some(why) = plan.why_lag_decides().filter(|_| !options.has_javas_time) {
         Some(format!(
-            "`{name}` needs its records in order, but gets the records of one input both directly and through a topic, so its results would depend on lag. Call `repartition` on the direct stream before it, or accept that with `time_as_in_java`"
+            "the results would depend on lag: {why}. To accept such results, call `time_as_in_java`"
         ))
     } else {
         unusable(&config, plan).map(|(name, why)| {

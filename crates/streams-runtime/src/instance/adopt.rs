@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Offset, TopicPartition};
+use client::{Error, ErrorCode, Offset, TopicPartition};
 use env::Env;
 use topology::runtime::{Changelog, InputOffset, Setup, StoreSpec, Task, TaskId, Time};
 use types::mutant;
@@ -17,6 +17,7 @@ use crate::error::{Result, StreamsError, is_temporary};
 use crate::job::Job;
 use crate::lookup::{self, Found, Role, Survey};
 use crate::observer::Event;
+use crate::topics::Sizes;
 
 /// Without `future_max`, an operator with a time refuses a record that is further ahead of the clock.
 const FUTURE_DEFAULT: Duration = Duration::from_mins(15);
@@ -62,6 +63,7 @@ impl<E: Env> Instance<E> {
                 self.plan.clone(),
                 dead_letters,
                 missing,
+                self.sizes.is_empty(),
             );
             let job = Job::start(&self.env, "streams lookup", self.handle.wake(), lookup);
             self.lookup = Some(job);
@@ -148,6 +150,21 @@ impl<E: Env> Instance<E> {
         }
     }
 
+    /// The coordinator does not know the topics of global stores, so no assignment tells of their growth.
+    pub(super) fn check_global_sizes(&self, sizes: &Sizes) -> Result<()> {
+        let stores = Role::Global.stores(&self.plan);
+        let count: usize = stores
+            .map(|it| Role::Global.partitions(it, sizes).len())
+            .sum();
+        if (self.restoring.get(&Role::Global)).is_some_and(|it| it.readers.len() < count) {
+            let text = "The topic of a global table has got more partitions.";
+            return Err(
+                Error::server_with(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(text)).into(),
+            );
+        }
+        Ok(())
+    }
+
     fn new_task(&self, id: TaskId, committed: &[InputOffset]) -> Result<Task> {
         Ok(Task::new(
             &self.plan,
@@ -199,7 +216,7 @@ impl<E: Env> Instance<E> {
             let offset = committed.as_ref().map_or(first, |it| it.offset);
             if offset > log.end {
                 return Err(format!(
-                    "{at} ends at offset {}, before the committed offset {offset}; reset the application's offsets",
+                    "{at} ends at offset {}, before the committed offset {offset}; move it with `ottla group seek`, or start over with `ottla group reset-streams`",
                     log.end
                 ));
             }
@@ -316,6 +333,12 @@ impl<E: Env> Instance<E> {
                 .any(StoreSpec::has_windows)
         {
             tracing::warn!(task = %id, "the offsets have no times, so closed windows can give their results again; `ottla group seek` keeps the times when it skips records");
+        }
+        if has_lost_times
+            && starts.iter().all(|it| it.is_at_start)
+            && setup.changelogs.iter().any(|it| it.has_records)
+        {
+            tracing::warn!(task = %id, "the offsets are at the start, but the stores keep their state; `ottla group reset-streams` also empties them");
         }
         setup.topics = Some(Arc::new(self.limits.clone()));
         setup.refused.clone_from(&self.refusals.found);

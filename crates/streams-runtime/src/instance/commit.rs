@@ -14,6 +14,7 @@ use topology::TaskError;
 use topology::runtime::TaskId;
 use types::mutant;
 
+use super::purge::{Marks, Needed};
 use super::report::Counts;
 use super::running::Running;
 use super::{ClientJob, Instance};
@@ -29,6 +30,7 @@ pub(super) struct InFlight<E: Env> {
     job: ClientJob<E, (TransactionalProducer<E>, Positions)>,
     pub writes: Arc<Vec<Write>>,
     offsets: BTreeMap<TopicPartition, Offset>,
+    marks: Marks,
     counts: Counts,
     began: Mono,
 }
@@ -44,6 +46,7 @@ impl<E: Env> InFlight<E> {
 struct Sealed {
     contents: Contents,
     writes: Vec<Write>,
+    marks: Marks,
     counts: Counts,
 }
 
@@ -128,6 +131,7 @@ impl<E: Env> Instance<E> {
             )),
             writes: Arc::new(sealed.writes),
             offsets,
+            marks: sealed.marks,
             counts: sealed.counts,
             began,
         });
@@ -172,7 +176,7 @@ impl<E: Env> Instance<E> {
         }
         self.refusals
             .on_commit(done.counts.counters.processed, &done.offsets);
-        self.note_processed(done.offsets);
+        self.note_committed(done.offsets, done.marks);
         let metrics = &mut self.handle.status().metrics;
         self.report.add(done.counts, metrics);
         metrics.commits += 1;
@@ -193,6 +197,8 @@ impl Sealed {
         running.collect_outputs(sizes);
         (running.is_in_flight, running.output_bytes) = (true, 0);
         let partition = running.task.id().partition;
+        let needed = running.task.changelogs_needed_since();
+        (self.marks).extend(needed.map(|(at, time)| (at, Needed::Since(time))));
         for (store, record) in commit.changelog {
             let records = self.contents.changelogs.entry((store, partition));
             records.or_default().push(record);

@@ -13,7 +13,8 @@
 //! | `watch` | tells a task how far the tasks before it have got |
 //! | `commit` | starts a transaction, and applies it to the backend when it is committed |
 //! | `refusals`, `report` | finds a record that a broker refuses; counts and logs committed work |
-//! | `upkeep` | purges repartition topics, and deletes unused state |
+//! | `purge` | deletes the records of internal topics that no task needs |
+//! | `upkeep` | does the work that can wait, such as deleting unused state |
 //!
 //! There is one way to recover from every temporary error: drop all tasks and the producer, and
 //! adopt the assignment again. Only this loop changes the catalog and the stores.
@@ -32,6 +33,7 @@ mod watch;
 mod refusals;
 mod report;
 
+mod purge;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};

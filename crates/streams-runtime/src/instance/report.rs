@@ -113,7 +113,7 @@ impl Report {
             tracing::warn!(
                 count,
                 record = format!("offset {offset} of {at}"),
-                "keys are in an unexpected partition, so joins and queries can miss them; give the source the partitioner of its producers (librdkafka has `Partitioner::Crc32`), or repartition it"
+                "keys are in an unexpected partition, so joins and queries can miss them; give the source the partitioner of its producers (librdkafka has `Partitioner::Crc32`), or repartition it if its topic has got more partitions"
             );
         }
     }

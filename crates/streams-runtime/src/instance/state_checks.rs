@@ -1,4 +1,4 @@
-//! Stops an application that would go on with an empty store where it had state.
+//! Stops an application whose stores and offsets do not belong together.
 
 use env::Env;
 
@@ -11,6 +11,11 @@ impl<E: Env> Instance<E> {
     pub(super) fn check_state(&self, found: &Found) -> Result<()> {
         if let Some(why) = self.plan.renamed_store(&found.known_stores) {
             return Err(StreamsError::Start(why));
+        }
+        if let Some(topic) = &found.without_offsets {
+            return Err(StreamsError::Start(format!(
+                "{topic} has state, but the group has no offsets, so the input would count twice. They have expired, or were deleted with the group or its input. Process all input again after `ottla group reset-streams`, or set the offsets of the inputs and the repartition topics with `ottla group seek`"
+            )));
         }
         for &role in &found.roles {
             let Role::Active(id) = role else {

@@ -1,14 +1,14 @@
-//! Work that can wait: purges repartition topics, dates the stores, reads the limits of topics
+//! Work that can wait: starts purges, dates the stores, renews old offsets, reads the limits of topics
 //! again, and deletes unused state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::{Offset, TopicPartition};
+use client::TopicPartition;
 use env::{Env, Mono};
-use types::mutant;
 
 use super::adopt::store_key;
+use super::purge::Purge;
 use super::{ClientJob, Instance};
 use crate::backend::Space;
 use crate::catalog::StoreKey;
@@ -19,17 +19,17 @@ use crate::observer::Event;
 use crate::streams::Options;
 
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// Kafka expires each offset of a stopped group by the time of its commit. That of a quiet input must
+/// not go long before the others.
+const RENEWAL: Duration = Duration::from_hours(1);
 
 pub(super) struct Upkeep<E: Env> {
     pub due: Mono,
     date_at: Mono,
     /// The wall time at which the stores were last dated.
     last_ms: i64,
-    purge_at: Mono,
-    /// The committed offsets of repartition topics that are not purged yet.
-    processed: BTreeMap<TopicPartition, Offset>,
-    /// Returns the offsets that it could not purge.
-    purging: Option<Job<E, BTreeMap<TopicPartition, Offset>>>,
+    renew_at: Mono,
+    pub purge: Purge<E>,
     unused_since: BTreeMap<StoreKey, Mono>,
     emptying: Option<Job<E, Result<Space>>>,
     surveying: ClientJob<E, Survey>,
@@ -41,9 +41,8 @@ impl<E: Env> Upkeep<E> {
             due: now.after(interval(options)),
             date_at: now.after(INTERVAL_MAX),
             last_ms: wall_ms,
-            purge_at: now,
-            processed: BTreeMap::new(),
-            purging: None,
+            renew_at: now.after(RENEWAL),
+            purge: Purge::new(now),
             unused_since: BTreeMap::new(),
             emptying: None,
             surveying: None,
@@ -59,7 +58,10 @@ impl<E: Env> Instance<E> {
     pub(super) async fn keep_up(&mut self) -> Result<()> {
         self.empty_garbage()?;
         match Job::finish(&mut self.upkeep.surveying)? {
-            Some(Ok(survey)) => self.on_survey(&survey),
+            Some(Ok(survey)) => {
+                self.check_global_sizes(&survey.sizes)?;
+                self.on_survey(&survey);
+            }
             Some(Err(error)) => {
                 tracing::debug!(%error, "cannot read the limits of the topics again")
             }
@@ -73,6 +75,10 @@ impl<E: Env> Instance<E> {
                 self.upkeep.date_at = now.after(INTERVAL_MAX);
                 self.date_stores();
                 self.survey();
+            }
+            if now >= self.upkeep.renew_at {
+                self.upkeep.renew_at = now.after(RENEWAL);
+                (self.running.values_mut()).for_each(|it| it.task.request_commit());
             }
             self.remove_unused(now);
             self.store(Vec::new()).await?;
@@ -102,44 +108,6 @@ impl<E: Env> Instance<E> {
                 survey,
             ));
         }
-    }
-
-    pub(super) fn note_processed(&mut self, mut offsets: BTreeMap<TopicPartition, Offset>) {
-        let subtopologies = self.plan.subtopologies().iter();
-        let repartitions = subtopologies.flat_map(|it| &it.repartition_source_topics);
-        offsets.retain(|at, _| repartitions.clone().any(|topic| at.topic == topic.name));
-        self.upkeep.processed.extend(offsets);
-    }
-
-    fn purge(&mut self, now: Mono) -> Result<()> {
-        let upkeep = &mut self.upkeep;
-        for (at, offset) in Job::finish(&mut upkeep.purging)?.into_iter().flatten() {
-            upkeep.processed.entry(at).or_insert(offset);
-        }
-        if now < upkeep.purge_at || upkeep.purging.is_some() || upkeep.processed.is_empty() {
-            return Ok(());
-        }
-        upkeep.purge_at = now.after(self.options.purge_interval);
-        let (mut offsets, mut admin) = (std::mem::take(&mut upkeep.processed), self.client.admin());
-        let purge = async move {
-            let is_exact = !mutant!("streams-purge-deletes-unprocessed-records");
-            let before = offsets.iter();
-            let before = before.map(|(at, offset)| (at.clone(), is_exact.then_some(*offset)));
-            for (at, result) in admin.delete_records(before.collect()).await {
-                match result {
-                    Ok(_) => drop(offsets.remove(&at)),
-                    Err(error) => tracing::warn!(%at, %error, "cannot purge; trying again later"),
-                }
-            }
-            offsets
-        };
-        upkeep.purging = Some(Job::start(
-            &self.env,
-            "streams purge",
-            self.handle.wake(),
-            purge,
-        ));
-        Ok(())
     }
 
     /// Notes that stores without lag were current in the last round. The time of this round could

@@ -3,6 +3,10 @@
 //! A row of the left table subscribes to its foreign key through one topic. The task of the right
 //! table stores the subscription, and responds through another topic, also whenever its row
 //! changes. A response has the hash of the left value, so the left task can drop an outdated one.
+//!
+//! Each change of a left row gets a response, unless time is as in Java. Otherwise a row that loses
+//! its partner and changes again could keep its old result: the first response is outdated when it
+//! comes, and no second one follows.
 
 use bytes::Bytes;
 use client::Str;
@@ -12,12 +16,13 @@ use crate::counters::Dropped;
 use crate::data::{Data, Format, OrNull};
 use crate::error::{Fault, Flow};
 use crate::formats::codec::{Codec, Origin};
-use crate::formats::subscription::{self, Instruction, Subscription};
-use crate::graph::Topic;
+use crate::formats::subscription::{self, Instruction, Response, Subscription};
 use crate::graph::place::Place;
 use crate::graph::port::Port;
+use crate::graph::{NodeId, Topic};
 use crate::state::buffer::well_formed;
 use crate::state::handles::Store;
+use crate::state::history::LateHistory;
 use crate::state::layout::Layout;
 use crate::state::{StoreId, prefix_end};
 use crate::task::work::Cx;
@@ -91,9 +96,15 @@ impl<K: Data, V: Data> Table<K, V> {
         self.demand_old_values();
         let (topic, receiver) =
             sender.write_internal(&format!("{name}-subscription-registration-topic"));
+        let (responses, resolver, responder) =
+            other.serve(name, &receiver, topic.clone(), right_values.clone());
+        let resolver = resolver.looking_up(&self.place);
+        let history = resolver.with_history(&format!("{name}-history"));
+        let joined = Table::stored(&results, resolver.child("table", Some(name)), store);
         let (keys, foreign_keys, hashed) =
             (self.keys.clone(), other.keys.clone(), left_values.clone());
-        let (to, node) = (topic.name.clone(), sender.node);
+        let (to, node, sources) = (topic.name, sender.node, sender.sources.clone());
+        let (kept, responded) = (history.clone(), resolver.node);
         self.port
             .attach(&sender, move |cx, key, Update { new, old }| {
                 let foreign = |value: &Option<V>| {
@@ -113,7 +124,16 @@ impl<K: Data, V: Data> Table<K, V> {
                     keys.write(&key)?,
                     subscription::hash(hashed.write_nullable(new.as_ref())?),
                 );
-                for (foreign_key, instruction) in instructions(is_left, old_key, new_key) {
+                let has_javas_time = cx.work.has_javas_time();
+                if let Some(history) = kept.get().filter(|_| !has_javas_time)
+                    && let time = cx.work.time_at(&sources)
+                    && time > cx.work.time_at(&[responded])
+                {
+                    let old = hashed.write_nullable(old.as_ref())?;
+                    history.keep(cx, &key, time, old.as_deref())?;
+                }
+                let keys = (old_key, new_key);
+                for (foreign_key, instruction) in instructions(is_left, has_javas_time, keys) {
                     let partition = Some(cx.work.partition);
                     let message = Subscription {
                         instruction,
@@ -126,40 +146,45 @@ impl<K: Data, V: Data> Table<K, V> {
                 Ok(())
             });
 
-        let (topic, resolver) = other.serve(name, &receiver, topic, right_values.clone());
-        let resolver = resolver.looking_up(&self.place);
-        let (keys, get, out, node) = (
-            self.keys.clone(),
-            self.get.clone(),
-            results.clone(),
-            resolver.node,
-        );
-        resolver.read(topic, move |cx, record| {
-            let parts = record
-                .key
-                .as_ref()
-                .zip(record.value.as_ref().and_then(subscription::read_response));
-            let (key, (hash, right)) =
+        let (place, responder) = responder;
+        other.port.attach(&place, move |cx, key, update| {
+            responder.notify(cx, &key, update.new.as_ref())
+        });
+
+        let left = LeftRows {
+            keys: self.keys.clone(),
+            values: left_values,
+            get: self.get.clone(),
+            history,
+        };
+        let (result, node) = (joined.get.clone(), resolver.node);
+        resolver.read(responses, move |cx, record| {
+            let parts = (record.key.as_ref()).zip(record.value.as_ref().and_then(Response::read));
+            let (bytes, response) =
                 parts.ok_or_else(|| Fault::new("it is not a response of a foreign-key join"))?;
-            let key = keys.read(key, Origin::Repartition)?;
-            let left = get(cx, &key)?.map(|(left, _)| left);
-            if hash != subscription::hash(left_values.write_nullable(left.as_ref())?) {
+            let key = left.keys.read(bytes, Origin::Repartition)?;
+            let (row, hash) = left.at_response(cx, node, &key, bytes)?;
+            if response.is_quiet && result(cx, &key)?.is_none() {
+                return Ok(());
+            }
+            if hash != response.hash {
                 return cx.skip(node, Dropped::Outdated);
             }
-            let right = right_values.read_nullable(right.as_ref(), Origin::Repartition)?;
-            out.send(cx, key, left.and_then(|left| join(&left, right.as_ref())))
+            let right = right_values.read_nullable(response.row.as_ref(), Origin::Repartition)?;
+            results.send(cx, key, row.and_then(|row| join(&row, right.as_ref())))
         });
-        Table::stored(&results, resolver.child("table", Some(name)), store)
+        joined
     }
 
-    /// Adds the side of the foreign table. Returns the topic of its responses, and their reader.
+    /// Adds the side of the foreign table. Returns the topic of its responses, their reader, and the
+    /// operator that the caller attaches to this table.
     fn serve(
         &self,
         name: &str,
         receiver: &Place,
         topic: Topic,
         values: Codec<V>,
-    ) -> (Topic, Place) {
+    ) -> (Topic, Place, (Place, Responder<K, V>)) {
         let mut place = receiver
             .child("respond", Some(name))
             .and(&self.place)
@@ -179,10 +204,37 @@ impl<K: Data, V: Data> Table<K, V> {
         receiver.read(topic, move |cx, record| {
             on_subscription.subscribe(cx, record.key.as_ref(), record.value.as_ref())
         });
-        self.port.attach(&place, move |cx, key, update| {
-            on_update.notify(cx, &key, update.new.as_ref())
-        });
-        (responses, resolver)
+        (responses, resolver, (place, on_update))
+    }
+}
+
+struct LeftRows<K, V> {
+    keys: Codec<K>,
+    values: Codec<V>,
+    get: Getter<K, V>,
+    history: LateHistory,
+}
+
+impl<K: Data, V: Data> LeftRows<K, V> {
+    /// The row that the current record of `source` must meet, and its hash.
+    fn at_response(
+        &self,
+        cx: &mut Cx<'_>,
+        source: NodeId,
+        key: &K,
+        bytes: &[u8],
+    ) -> Result<(Option<V>, subscription::Hash), Fault> {
+        if let Some(history) = self.history.get().filter(|_| !cx.work.has_javas_time()) {
+            let time = cx.work.time_at(&[source]);
+            history.forget(cx, time)?;
+            if let Some(earlier) = history.at(cx, bytes, time)? {
+                let row = self.values.read_nullable(earlier.as_ref(), Origin::Store)?;
+                return Ok((row, subscription::hash(earlier)));
+            }
+        }
+        let row = (self.get)(cx, key)?.map(|(row, _)| row);
+        let hash = subscription::hash(self.values.write_nullable(row.as_ref())?);
+        Ok((row, hash))
     }
 }
 
@@ -190,16 +242,17 @@ impl<K: Data, V: Data> Table<K, V> {
 /// `SubscriptionSendProcessorSupplier`.
 fn instructions(
     is_left: bool,
-    old: Option<Bytes>,
-    new: Option<Bytes>,
+    has_javas_time: bool,
+    (old, new): (Option<Bytes>, Option<Bytes>),
 ) -> impl Iterator<Item = (Option<Bytes>, Instruction)> {
     let has_moved = old.is_some() && old != new;
     let (for_old, for_new) = if is_left || (has_moved && new.is_some()) {
         (Instruction::Delete, Some(Instruction::Respond))
     } else {
+        let asks = new.is_some() || !(has_moved || has_javas_time);
         (
             Instruction::DeleteAndRespond,
-            new.is_some().then_some(Instruction::RespondIfFound),
+            asks.then_some(Instruction::RespondIfFound),
         )
     };
     let first = has_moved.then_some((old, for_old));
@@ -241,13 +294,10 @@ impl<K: Data, V: Data> Responder<K, V> {
             found = (self.get)(cx, &self.keys.read(foreign_key, Origin::Repartition)?)?;
         }
         let (row, time) = found.unzip();
-        match message.instruction {
-            Instruction::Delete => {}
-            Instruction::RespondIfFound if row.is_none() => {}
-            _ => {
-                let row = self.values.write_nullable(row.as_ref().filter(|_| stays))?;
-                self.respond(cx, message, row.as_deref(), time.unwrap_or(0));
-            }
+        let is_quiet = message.instruction == Instruction::RespondIfFound && row.is_none();
+        if message.instruction != Instruction::Delete && !(is_quiet && cx.work.has_javas_time()) {
+            let row = self.values.write_nullable(row.as_ref().filter(|_| stays))?;
+            self.respond(cx, message, row, is_quiet, time.unwrap_or(0));
         }
         Ok(())
     }
@@ -262,25 +312,28 @@ impl<K: Data, V: Data> Responder<K, V> {
             .values
             .write_nullable(row.filter(|_| !subscribers.is_empty()))?;
         for entry in subscribers {
-            self.respond(
-                cx,
-                well_formed(Subscription::read(&entry.value))?,
-                row.as_deref(),
-                0,
-            );
+            let subscriber = well_formed(Subscription::read(&entry.value))?;
+            self.respond(cx, subscriber, row.clone(), false, 0);
         }
         Ok(())
     }
 
-    fn respond(&self, cx: &mut Cx<'_>, to: Subscription, row: Option<&[u8]>, time_min: i64) {
+    fn respond(
+        &self,
+        cx: &mut Cx<'_>,
+        to: Subscription,
+        row: Option<Bytes>,
+        is_quiet: bool,
+        time_min: i64,
+    ) {
         let time = client::TimestampMs(cx.timestamp().max(time_min));
-        let record = &mut cx
-            .emit(
-                &self.topic,
-                Some(to.key),
-                Some(subscription::response(&to.hash, row)),
-            )
-            .record;
+        let response = Response {
+            hash: to.hash,
+            row,
+            is_quiet,
+        };
+        let output = cx.emit(&self.topic, Some(to.key), Some(response.write()));
+        let record = &mut output.record;
         (record.partition, record.timestamp) = (to.partition, Some(time));
     }
 }

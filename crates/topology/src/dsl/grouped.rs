@@ -61,7 +61,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     {
         let (keys, values) = (Codec::keys(keys), Codec::values(values));
         let stream = self.by_key(name, keys.wire(), values.wire());
-        let place = stream.place.child("group", Some(name)).copartitioned();
+        let place = stream.place.child("group", Some(name)).grouping();
         let node = place.node;
         let port = stream.port.then(&place, move |cx, out, key: K, value: V| {
             match (key.into_nullable(), value.into_nullable()) {

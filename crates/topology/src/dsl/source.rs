@@ -106,6 +106,7 @@ impl<K: Format, V: Format> Source<K, V> {
                 starts_at_end: self.starts_at_end,
                 has_own_time: time.is_some(),
                 is_keyed: false,
+                is_grouped: false,
                 partial_key: Box::new(move |key| hashed.partial_key(key)),
             });
             if let Some(partitioner) = self.partitioner {

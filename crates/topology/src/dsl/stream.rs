@@ -508,7 +508,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             stream
                 .place
                 .child("table", Some(name))
-                .copartitioned()
+                .grouping()
                 .in_order(),
             store,
         )

@@ -2,13 +2,14 @@
 //!
 //! Source: Java's `SubscriptionWrapperSerde`, `SubscriptionResponseWrapperSerde` and
 //! `CombinedKeySchema`. The first byte is the version, and its highest bit says that no hash
-//! follows.
+//! follows. Java lacks the next bit, which marks a [`Response::is_quiet`].
 
 use bytes::Bytes;
 
 use super::{concat, length, murmur3};
 
 const NO_HASH: u8 = 0x80;
+const QUIET: u8 = 0x40;
 
 /// Identifies the value that a row of the left table had. A deleted row has none.
 pub(crate) type Hash = Option<[u8; 16]>;
@@ -76,18 +77,33 @@ impl Subscription {
     }
 }
 
-pub(crate) fn response(hash: &Hash, foreign_value: Option<&[u8]>) -> Bytes {
-    let value = foreign_value.unwrap_or_default();
-    concat(&[&[first_byte(0, hash)], optional(hash), value])
+/// The foreign row for a row of the left table.
+pub(crate) struct Response {
+    pub hash: Hash,
+    /// The format cannot tell an empty value from a missing one.
+    pub row: Option<Bytes>,
+    /// Whether it only deletes a result that exists. Java sends nothing in its place.
+    pub is_quiet: bool,
 }
 
-/// The format cannot tell an empty foreign value from a missing one.
-pub(crate) fn read_response(bytes: &Bytes) -> Option<(Hash, Option<Bytes>)> {
-    let (&first, rest) = bytes
-        .split_first()
-        .filter(|(first, _)| *first & !NO_HASH == 0)?;
-    let (hash, value) = split_hash(first, rest)?;
-    Some((hash, (!value.is_empty()).then(|| bytes.slice_ref(value))))
+impl Response {
+    pub fn write(&self) -> Bytes {
+        let first = first_byte(if self.is_quiet { QUIET } else { 0 }, &self.hash);
+        let row = self.row.as_deref().unwrap_or_default();
+        concat(&[&[first], optional(&self.hash), row])
+    }
+
+    pub fn read(bytes: &Bytes) -> Option<Response> {
+        let (&first, rest) = bytes
+            .split_first()
+            .filter(|(first, _)| *first & !(NO_HASH | QUIET) == 0)?;
+        let (hash, row) = split_hash(first, rest)?;
+        Some(Response {
+            hash,
+            row: (!row.is_empty()).then(|| bytes.slice_ref(row)),
+            is_quiet: first & QUIET != 0,
+        })
+    }
 }
 
 /// The key in the store of subscriptions. With an empty `key`, it is the prefix of a foreign key.

@@ -2,13 +2,15 @@
 //! for them. `docs/internals/streams.md` explains the terms.
 //!
 //! Subtopologies can form cycles, but nodes cannot. A topic of the user that would close a cycle of
-//! nodes counts as an ordinary source.
+//! nodes is a loop, and nothing behind it may depend on time or order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lineage::Edges;
 use super::plan::{Plan, Subtopology};
 use super::{Graph, NodeId};
+use crate::state::history::History;
+use crate::state::layout::Layout;
 
 /// A topic that a subtopology writes, and whose reader depends on time or order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,13 +115,25 @@ impl Plan {
             || (own.clocks.iter()).any(|it| self.graph().clocks[*it].timing.lag > 0)
     }
 
-    /// An operator that needs its records in order, but gets some of them both directly and through a
-    /// topic. Its task would have to wait for a commit after each record.
+    /// Says which part of the topology cannot have the same results with any lag, and what to do. Its
+    /// task would have to wait for a commit after each record.
     #[doc(hidden)]
     #[must_use]
-    pub fn operator_without_order(&self) -> Option<&str> {
-        let graph = self.graph();
-        graph.without_order.map(|it| &*graph.nodes[it].name)
+    pub fn why_lag_decides(&self) -> Option<&str> {
+        self.graph().why_lag_decides.as_deref()
+    }
+}
+
+/// Adds the stores that only a node whose results are needed in order has.
+pub(super) fn add_histories(graph: &mut Graph) {
+    let ordered = Needs::of(graph).ordered;
+    let wishes = std::mem::take(&mut graph.histories).into_iter();
+    for (node, name, history) in wishes.filter(|(node, ..)| ordered.contains(node)) {
+        let store = graph.add_store(&name, Layout::KeyValue);
+        graph.nodes[node].stores.push(store);
+        let oldest = graph.add_slot(node, format!("{name}:oldest"), 0);
+        graph.slots[oldest.0].merge = i64::min;
+        history.get_or_init(|| History { store, oldest });
     }
 }
 
@@ -136,13 +150,10 @@ pub(super) fn trace(graph: &mut Graph, subtopologies: &mut [Subtopology]) -> Vec
     let timing = |nodes: &[NodeId]| tracer.timing(&timelines, nodes);
     let clocks = Vec::from_iter(graph.clocks.iter().map(|it| timing(&it.observers)));
     let punctuators = Vec::from_iter(graph.punctuators.iter().map(|it| timing(&[it.node])));
-    let without_order = needs.asked.iter().copied().find(|node| {
-        // A foreign-key join drops its outdated responses, so its table ends up right in any order.
-        let mut before = graph.before(*node, Edges::ALL).into_iter();
-        timing(&[*node]).lanes.len() > 1 && !before.any(|it| graph.nodes[it].kind == "subscribe")
-    });
+    let why_lag_decides = tracer.in_loop().or_else(|| tracer.on_two_ways(&timelines));
     let feeds = tracer.feeds(&timelines);
-    graph.without_order = without_order;
+    graph.why_lag_decides = why_lag_decides;
+    graph.behind_retimed_keeper = graph.behind_retimed_keepers();
     for (punctuator, timing) in graph.punctuators.iter_mut().zip(punctuators) {
         punctuator.timing = timing;
     }
@@ -232,6 +243,29 @@ impl Tracer<'_> {
     fn owner(&self, node: NodeId) -> usize {
         let index = (self.subtopologies.iter()).position(|it| it.nodes.contains(&node));
         index.expect("each node is in a subtopology")
+    }
+
+    fn in_loop(&self) -> Option<String> {
+        let mut timed = self.needs.timed.iter();
+        let topic = timed.find_map(|it| self.graph.loop_through(*it))?;
+        Some(format!(
+            "the records of the topic `{topic}` go round in a loop, and reach an operator that depends on time or order. Let a second application write them back"
+        ))
+    }
+
+    fn on_two_ways(&self, timelines: &[Timeline]) -> Option<String> {
+        let graph = self.graph;
+        let is_mixed = |node: &&NodeId| {
+            // A table behind a foreign-key join ends up right in any order, also if it is suppressed.
+            let mut before = graph.before(**node, Edges::ALL).into_iter();
+            let is_harmless = graph.nodes[**node].kind == "suppress"
+                && before.any(|it| graph.nodes[it].kind == "subscribe");
+            self.timing(timelines, &[**node]).lanes.len() > 1 && !is_harmless
+        };
+        let name = &graph.nodes[*self.needs.asked.iter().find(is_mixed)?].name;
+        Some(format!(
+            "`{name}` needs its records in order, but gets the records of one input both directly and through a topic. Call `repartition` on the direct stream before it. If that is a table, copy it with `to_stream`, `repartition` and `to_table`"
+        ))
     }
 
     /// The sink and the source of each feed.

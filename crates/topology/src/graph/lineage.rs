@@ -92,6 +92,14 @@ impl Graph {
         }
     }
 
+    /// The topic that a node reads, if its own records are written to that topic.
+    pub(super) fn loop_through(&self, source: NodeId) -> Option<&str> {
+        let (topic, _) = self.nodes[source].source.as_ref()?;
+        let sinks = self.nodes.iter().filter_map(|it| it.sink.as_ref());
+        let count = sinks.filter(|it| it.name == topic.name).count();
+        (count > self.nodes[source].writers.len()).then_some(&topic.name)
+    }
+
     /// The sinks of the topic that a node reads.
     pub fn writers_of(&self, source: NodeId) -> impl Iterator<Item = NodeId> {
         self.nodes[source].writers.iter().copied()
@@ -144,7 +152,8 @@ impl Graph {
         let node = &self.nodes[node];
         let parents =
             (node.parents.iter()).filter(move |_| edges.final_results || node.kind != "on_close");
-        let tables = node.tables.iter().filter(move |_| edges.lookups);
+        // The responses of a foreign-key join look up rows, but have their place in the order already.
+        let tables = (node.tables.iter()).filter(move |_| edges.lookups && node.source.is_none());
         let writers = node.writers.iter().filter(move |_| edges.topics);
         parents.chain(tables).chain(writers).copied()
     }
@@ -169,6 +178,20 @@ impl Graph {
         let mut keepers = self.clocks.iter().filter_map(|it| it.keeper.as_ref());
         let keeper = keepers.find(|it| it.results.contains(&node));
         keeper.map_or(0, |it| it.delay)
+    }
+
+    /// See [`Graph::behind_retimed_keeper`].
+    pub(super) fn behind_retimed_keepers(&self) -> BTreeSet<NodeId> {
+        let clocks = (self.clocks.iter()).filter(|it| self.is_retimed(it.node));
+        let results = clocks.flat_map(|it| &it.keeper).flat_map(|it| &it.results);
+        let results = Vec::from_iter(results);
+        let is_behind = |node: &NodeId| {
+            results.iter().any(|it| {
+                self.before(*node, Edges::TIMESTAMPS).contains(it)
+                    && !self.before(*node, Edges::PARENTS).contains(it)
+            })
+        };
+        (0..self.nodes.len()).filter(is_behind).collect()
     }
 
     /// Whether its records can have other timestamps than the inputs of the application.

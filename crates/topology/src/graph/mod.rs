@@ -22,6 +22,7 @@ use self::place::Demand;
 use crate::error::{BuildError, Fault, Flow};
 use crate::partitioner::Partitioner;
 use crate::state::StoreId;
+use crate::state::history::LateHistory;
 use crate::state::layout::Layout;
 use crate::state::spec::StoreSpec;
 use crate::task::work::Cx;
@@ -37,12 +38,16 @@ pub(crate) struct Graph {
     pub punctuators: Vec<Punctuator>,
     pub clocks: Vec<Clock>,
     pub caches: Vec<Cache>,
+    /// See [`Place::with_history`](place::Place::with_history).
+    pub histories: Vec<(NodeId, String, LateHistory)>,
     /// The stores that may lose their state.
     pub discarded: Vec<String>,
     /// The nodes that depend on time or order, and all before them.
     pub timed: BTreeSet<NodeId>,
-    /// See [`Plan::operator_without_order`](plan::Plan::operator_without_order).
-    pub without_order: Option<NodeId>,
+    /// See [`Plan::why_lag_decides`](plan::Plan::why_lag_decides).
+    pub why_lag_decides: Option<String>,
+    /// The nodes that get, through a topic, results that were kept back for changed timestamps.
+    pub behind_retimed_keeper: BTreeSet<NodeId>,
     /// The topics whose keys are not partitioned as Java does it by default.
     pub partitioners: BTreeMap<String, Partitioner>,
     /// The numbers of partitions that the user has chosen, by the name of the repartition.
@@ -87,6 +92,8 @@ pub(crate) struct Reading {
     pub has_own_time: bool,
     /// Whether an operator relies on the partition of the keys.
     pub is_keyed: bool,
+    /// Whether an operator would keep a key twice if it were in two partitions.
+    pub is_grouped: bool,
     /// The part of a key that chooses the partition, if that is not all of it.
     pub partial_key: Box<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>,
 }

@@ -10,6 +10,7 @@ use super::flow::Timing;
 use super::{Clock, ClockId, Graph, Keeper, NodeId, SlotId, Topic};
 use crate::error::Flow;
 use crate::state::StoreId;
+use crate::state::history::LateHistory;
 use crate::state::layout::Layout;
 use crate::task::work::Cx;
 
@@ -135,6 +136,16 @@ impl Place {
         self
     }
 
+    /// As [`Place::copartitioned`], for an operator that keeps one row for each key.
+    pub fn grouping(self) -> Place {
+        self.graph.edit(|graph| {
+            for &source in self.sources.iter().filter(|_| !self.is_assumed) {
+                (graph.nodes[source].reading.iter_mut()).for_each(|it| it.is_grouped = true);
+            }
+        });
+        self.copartitioned()
+    }
+
     /// Declares that the final results of this node depend on the order of its records.
     pub fn in_order(self) -> Place {
         (self.graph).edit(|graph| graph.nodes[self.node].needs_order = true);
@@ -174,6 +185,14 @@ impl Place {
             graph.nodes[self.node].stores.push(store);
             store
         })
+    }
+
+    /// Gives this node the store `name` if the plan finds that its results are needed in order.
+    pub fn with_history(&self, name: &str) -> LateHistory {
+        let history = LateHistory::default();
+        let wish = (self.node, name.to_owned(), history.clone());
+        self.graph.edit(|graph| graph.histories.push(wish));
+        history
     }
 
     pub fn add_slot(&self, name: String, initial: i64) -> SlotId {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::flow::{self, Feed, Timeline};
 use super::{Graph, NodeId, SlotId, partitioning};
-use crate::dsl::{DAY, millis};
 use crate::error::BuildError;
 use crate::formats::metadata;
 use crate::state::StoreId;
@@ -86,10 +85,11 @@ impl Subtopology {
 impl Plan {
     pub(crate) fn new(mut graph: Graph) -> Result<Plan, BuildError> {
         check_topics(&mut graph);
-        claim_stores(&mut graph);
-        check_settings(&mut graph);
         graph.connect_topics();
         graph.promote_timestamps();
+        flow::add_histories(&mut graph);
+        claim_stores(&mut graph);
+        check_settings(&mut graph);
         let groups = connected(&graph);
         let mut subtopologies: Vec<_> = groups
             .into_iter()
@@ -436,16 +436,16 @@ fn changelog(graph: &Graph, store: &StoreSpec) -> InternalTopic {
 }
 
 fn default_changelog(store: &StoreSpec) -> InternalTopic {
-    let Some(retention) = store.layout.retention() else {
+    if !store.has_windows() {
         return internal(&store.topic, "compact", &[]);
-    };
+    }
     // Each record of a join has its own key, so compaction would remove nothing.
     let policy = match store.layout {
         Layout::Join { .. } => "delete",
         _ => "compact,delete",
     };
-    let retention = retention.saturating_add(millis(DAY)).to_string();
-    internal(&store.topic, policy, &[("retention.ms", &retention)])
+    // The application purges it by its own time.
+    internal(&store.topic, policy, &[("retention.ms", "-1")])
 }
 
 fn internal(name: &str, policy: &str, more: &[(&str, &str)]) -> InternalTopic {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::lineage::Edges;
 use super::plan::Plan;
-use super::{Graph, Node, NodeId};
+use super::{Graph, NodeId};
 
 /// What an output has in each run whose input is in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,13 +57,8 @@ impl Graph {
             .flat_map(|it| &it.stores)
             .any(|it| self.stores[it.0].check.is_some());
         let mut clocks = self.clocks.iter().filter(|it| before.contains(&it.node));
-        let is_in_loop = |source: &Node| {
-            let name = source.source.as_ref().map(|(it, _)| &it.name);
-            let sinks = self.nodes.iter().filter_map(|it| it.sink.as_ref());
-            sinks.filter(|it| Some(&it.name) == name).count() > source.writers.len()
-        };
-        let has_cycle = nodes().any(|it| it.kind == "subscribe" || is_in_loop(it))
-            || self.without_order.is_some();
+        let has_cycle = before.iter().any(|it| self.loop_through(*it).is_some())
+            || self.why_lag_decides.is_some();
         // A processor can share state between keys, and the test driver has one size for all topics.
         let has_own_sizes = !self.partitions.is_empty() && nodes().any(|it| it.kind == "process");
         let is_ordered = nodes().any(|it| it.needs_order) || clocks.any(|it| it.is_retimed);

@@ -5,6 +5,7 @@
 
 pub(crate) mod buffer;
 pub(crate) mod handles;
+pub(crate) mod history;
 pub(crate) mod layout;
 pub(crate) mod scan;
 pub(crate) mod spec;

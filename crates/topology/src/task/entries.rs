@@ -7,7 +7,7 @@
 //! | `active` | the time of the lanes at the task's last record |
 //! | `TOPIC:due` | when a timer is due whose results reach that topic |
 //! | `end N`, `time N`, `rank N`, `offset N` | a step of the records behind the offset that are processed |
-//! | `keys` | the partitioners that agree with the keys of a joined input |
+//! | `keys` | the partitioners that agree with the keys of a joined or grouped input |
 //! | `first partitions` | see [`InputOffset::first_size`] |
 //! | `STORE:logged` | the mark of the changelog, if that has records |
 

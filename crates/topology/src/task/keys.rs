@@ -1,4 +1,4 @@
-//! Checks that the keys of an input are in the partitions in which a join looks for them.
+//! Checks that the keys of an input are in the partitions in which a join or an aggregate expects them.
 //!
 //! Joined topics may have another partitioner than the declared one, if they all have the same. So a
 //! task keeps, for each input, the set of partitioners that agree with its keys.
@@ -12,7 +12,7 @@ use crate::partitioner::Partitioner;
 
 const KNOWN: [Partitioner; 3] = [Partitioner::Murmur2, Partitioner::Crc32, Partitioner::Fnv1a];
 
-/// A join stops at so many keys that no partitioner explains, and at two that another partitioner
+/// A task stops at so many keys that no partitioner explains, and a join at two that another one
 /// explains. Fewer can be markers that a producer has sent to each partition.
 const STRAYS_MAX: u8 = 10;
 
@@ -27,6 +27,8 @@ pub(super) struct Placement {
     candidates: Candidates,
     /// The other inputs of its joins.
     partners: Vec<usize>,
+    /// Whether keys that no partitioner explains would give wrong results.
+    is_checked: bool,
     strays: u8,
     /// A hash of its key.
     last_stray: u32,
@@ -35,10 +37,11 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// What a commit keeps for an input of a join.
+    /// What a commit keeps for a checked input.
     pub fn stored(&self) -> Option<i64> {
         let sets = u32::from_be_bytes([0, self.declared, self.candidates, self.strays]);
-        (!self.partners.is_empty()).then_some(i64::from(sets) << 32 | i64::from(self.last_stray))
+        self.is_checked
+            .then_some(i64::from(sets) << 32 | i64::from(self.last_stray))
     }
 
     pub fn restore(&mut self, number: i64) {
@@ -72,11 +75,13 @@ impl Task {
             });
             it.partners = groups.find(|it| it.contains(&input)).unwrap_or_default();
             it.partners.retain(|it| *it != input);
+            it.is_checked =
+                !it.partners.is_empty() || node.reading.as_ref().is_some_and(|it| it.is_grouped);
         }
     }
 
-    /// Fails if a join would miss the partners of a record. It changes nothing that a second call for
-    /// the same record would see.
+    /// Fails if a join would miss the partners of a record, or an aggregate its earlier records. It
+    /// changes nothing that a second call for the same record would see.
     pub(super) fn check_key(
         &mut self,
         input: usize,
@@ -88,11 +93,7 @@ impl Task {
             return Ok(());
         };
         let declared = self.plan.graph().partitioner(&record.at.topic);
-        let asked = if it.partners.is_empty() {
-            0
-        } else {
-            it.candidates
-        } | it.declared;
+        let asked = if it.is_checked { it.candidates } else { 0 } | it.declared;
         let mut fitting: Candidates = 0;
         for index in (0..=KNOWN.len()).filter(|index| asked & (1 << index) != 0) {
             let partitioner = KNOWN.get(index).unwrap_or(declared);
@@ -116,7 +117,7 @@ impl Task {
             ));
         }
         let left = fitting & it.candidates;
-        if it.partners.is_empty() || left & shared != 0 {
+        if !it.is_checked || left & shared != 0 {
             it.candidates = left;
             return Ok(());
         }
@@ -125,6 +126,12 @@ impl Task {
         if strays == it.strays || strays < if left == 0 { STRAYS_MAX } else { 2 } {
             (it.strays, it.last_stray) = (strays, hash);
             return Ok(());
+        }
+        if it.partners.is_empty() {
+            return Err(Fault::broken(format_args!(
+                "no partitioner explains the keys of {} up to offset {}, so the records of a key could count in several tasks. If the topic has got more partitions, or its producers ignore the keys, call `repartition` on its stream. Otherwise give its `Source` their partitioner, or call `assume_partitioned`",
+                record.at, record.offset
+            )));
         }
         let partners = it.partners.iter().map(|it| &*self.partitions[*it].topic);
         Err(Fault::broken(format_args!(

@@ -9,6 +9,7 @@ use client::{Offset, Str, TimestampMs, TopicPartition};
 
 use super::Task;
 use super::topics::Topics;
+use crate::dsl::{DAY, millis};
 use crate::error::{Fault, TaskError};
 use crate::formats::moment::Moment;
 use crate::graph::flow::Timer;
@@ -167,6 +168,20 @@ impl Task {
         let (slot, lag) = self.plan.stores()[store.0].clock?;
         let time = self.work.slots[slot.0].saturating_add(lag);
         (time >= 0).then_some(TimestampMs(time))
+    }
+
+    /// The changelogs with windows, each with the timestamp before which its records have expired.
+    ///
+    /// They stay a day longer, for standby tasks that lag and for the repair of a wrong time.
+    pub fn changelogs_needed_since(&self) -> impl Iterator<Item = (TopicPartition, TimestampMs)> {
+        let stores = self.plan.subtopologies()[self.id.subtopology].stores.iter();
+        stores.filter_map(|store| {
+            let spec = &self.plan.stores()[store.0];
+            let kept = spec.layout.retention()?.saturating_add(millis(DAY));
+            let since = self.expiry_time(*store)?.0.min(self.work.now) - kept;
+            let at = TopicPartition::new(spec.topic.clone(), self.id.partition);
+            (since > 0).then_some((at, TimestampMs(since)))
+        })
     }
 
     /// Drops the committed times that are beyond `future_max`.

@@ -16,7 +16,7 @@ use super::work::{Cx, Work};
 use crate::dsl::millis;
 use crate::error::{Fault, TaskError};
 use crate::graph::flow::{Timeline, Timer, Timing};
-use crate::graph::{Clock, ClockId};
+use crate::graph::{Clock, ClockId, NodeId};
 use crate::state::State;
 
 impl Task {
@@ -261,6 +261,14 @@ impl Work {
 
     pub fn time_of(&self, lanes: &[usize]) -> i64 {
         (lanes.iter().map(|it| self.times[*it]).min()).unwrap_or(-1)
+    }
+
+    /// The smallest time of the lanes of these source nodes.
+    pub fn time_at(&self, sources: &[NodeId]) -> i64 {
+        let own = &self.plan.subtopologies()[self.subtopology];
+        let inputs = own.sources.iter().zip(&own.timeline.lane_of);
+        let lanes = inputs.filter_map(|(it, lane)| lane.filter(|_| sources.contains(it)));
+        lanes.map(|it| self.times[it]).min().unwrap_or(-1)
     }
 
     /// Whether a clock has seen a changed timestamp. The lanes say nothing about its time.

@@ -115,6 +115,8 @@ pub(crate) struct Work {
     pub late: Option<(NodeId, i64, Option<(usize, Offset)>)>,
     /// Whether a write of the current record is beyond the strictest limits.
     has_suspect_write: bool,
+    /// Whether an output of the current record has a changed timestamp.
+    has_shifted_output: bool,
     pub undo: Vec<Undo>,
 }
 
@@ -179,6 +181,7 @@ impl Work {
             letters: 0,
             late: None,
             has_suspect_write: false,
+            has_shifted_output: false,
             timestamp: 0,
             time_max: i64::MAX,
             headers: Vec::new(),
@@ -199,7 +202,7 @@ impl Work {
         run: impl FnOnce(&mut Cx<'_>) -> Flow,
     ) -> Result<bool, Fault> {
         let point = self.savepoint();
-        self.has_suspect_write = false;
+        (self.has_suspect_write, self.has_shifted_output) = (false, false);
         let result = guarded(|| {
             run(&mut Cx { state, work: self })?;
             self.add_moments(point.outputs);
@@ -226,8 +229,8 @@ impl Work {
                 let rank = self.rank.unwrap_or(timestamp);
                 // The reader must keep the order of this task's records.
                 *last = Moment { time, rank }.max(*last);
-                if *last != Moment::of_record(timestamp) || self.has_shift {
-                    record.headers.push(last.header(self.has_shift));
+                if *last != Moment::of_record(timestamp) || self.has_shifted_output {
+                    record.headers.push(last.header(self.has_shifted_output));
                 }
             }
         }
@@ -397,12 +400,19 @@ impl Cx<'_> {
         !self.work.is_probing
     }
 
-    /// Counts the current record as dropped. It never fails.
+    /// Counts the current record as dropped. Fails if it is late only because an earlier task was quiet.
     pub fn skip(&mut self, node: NodeId, why: Dropped) -> Flow {
         if self.work.is_probing {
             return Ok(());
         }
         if why == Dropped::Late {
+            let work = &*self.work;
+            let is_kept = work.plan.graph().behind_retimed_keeper.contains(&node);
+            if is_kept && work.has_shift && !work.has_javas_time() {
+                return Err(Fault::new(
+                    "it is a result that an earlier window or join has kept back, and it is late. Time cannot wait for such results, because their timestamps were changed. Take the timestamp with `Source::with_timestamp`, give this operator a longer grace, or set `dead_letters`",
+                ));
+            }
             self.work.late = Some((node, self.timestamp(), self.work.origin));
         }
         self.work.dropped[node][why as usize] += 1;
@@ -420,6 +430,7 @@ impl Cx<'_> {
             value,
             headers: self.work.headers.clone(),
         };
+        self.work.has_shifted_output |= self.work.has_shift;
         let index = self.work.outputs.len();
         self.work.outputs.push(Output {
             record,

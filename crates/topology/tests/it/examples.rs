@@ -152,7 +152,7 @@ fn a_plan_describes_its_topics_for_the_broker() {
         [
             "shop-countries-changelog cleanup.policy=compact message.timestamp.type=CreateTime",
             "shop-by-country-repartition cleanup.policy=delete message.timestamp.type=CreateTime retention.ms=-1 segment.bytes=52428800",
-            "shop-per-minute-changelog cleanup.policy=compact,delete message.timestamp.type=CreateTime retention.ms=86470000",
+            "shop-per-minute-changelog cleanup.policy=compact,delete message.timestamp.type=CreateTime retention.ms=-1",
         ]
     );
 }

@@ -7,6 +7,7 @@ mod building;
 mod calls;
 mod differential;
 mod examples;
+mod lag;
 mod limits;
 mod operators;
 mod order;

@@ -227,7 +227,7 @@ fn a_stream_that_feeds_its_own_table_goes_through_a_topic_too() {
             .to(numbers("out"));
     });
     assert_eq!(
-        (plan.subtopologies().len(), plan.operator_without_order()),
+        (plan.subtopologies().len(), plan.why_lag_decides()),
         (2, None)
     );
     let mut driver = TestDriver::new(&plan);

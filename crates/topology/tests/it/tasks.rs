@@ -36,7 +36,7 @@ pub fn record(topic: &str, offset: i64, key: &str, time: i64) -> ConsumerRecord 
     )
 }
 
-fn consumed(record: ProducerRecord, offset: i64) -> ConsumerRecord {
+pub fn consumed(record: ProducerRecord, offset: i64) -> ConsumerRecord {
     ConsumerRecord {
         at: TopicPartition {
             topic: record.topic,

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use client::admin::Resource;
 use client::{Client, ProducerRecord};
 use env::Env;
 use ottla_streams_sim::{Rig, SimEnv, check};
@@ -48,6 +49,18 @@ pub fn results(w: &mut Rig, word: &str) -> Vec<i64> {
     let count =
         |it: client::ConsumerRecord| i64::from_be_bytes(it.value.unwrap()[..].try_into().unwrap());
     records.into_iter().map(count).collect()
+}
+
+pub fn setting(w: &mut Rig, topic: &'static str, key: &'static str) -> String {
+    w.run(move |env| async move {
+        let (topics, keys) = ([Resource::topic(topic)], [key.into()]);
+        let mut admin = client(&env).admin();
+        let found = admin
+            .describe_configs(&topics, Some(&keys), false, false)
+            .await;
+        let entries = found.unwrap().remove(0).1.unwrap();
+        entries[0].value.as_ref().unwrap().to_string()
+    })
 }
 
 /// An instance on the machine of the test, with its state in `/NAME`.

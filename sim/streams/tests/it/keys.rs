@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use client::ProducerRecord;
-use client::admin::{NewTopic, Resource};
+use client::admin::NewTopic;
 use ottla_streams_sim::Rig;
 use topology::{Long, Partitioner, Plan, SECOND, Source, Topology, TypedTopic, Utf8};
 
-use crate::instance::{Instance, client, count, counts, plan, results, send, story};
+use crate::instance::{Instance, client, count, counts, plan, results, send, setting, story};
 
 fn counting(source: fn(Source<Utf8, Utf8>) -> Source<Utf8, Utf8>) -> Plan {
     let t = Topology::new("app");
@@ -102,6 +102,26 @@ fn a_join_accepts_another_partitioner_that_all_its_inputs_have() {
 }
 
 #[test]
+fn an_aggregate_stops_at_keys_that_no_partitioner_explains() {
+    story(|w| {
+        // The topic had one partition when they were written.
+        w.produce_all((0..60).map(|it| {
+            ProducerRecord::new("in", "")
+                .key(it.to_string())
+                .partition(0)
+        }));
+        Instance::start(w, "a", plan(count)).assert_failed("call `repartition` on its stream");
+        Instance::start(
+            w,
+            "a",
+            plan(|t, words| count(t, &words.assume_partitioned())),
+        )
+        .stop(w);
+        assert_eq!(w.read_all("out").len(), 60);
+    });
+}
+
+#[test]
 fn only_the_first_run_starts_at_the_end() {
     story(|w| {
         send(w, &["x", "x"]);
@@ -151,25 +171,6 @@ fn a_partition_that_is_added_later_starts_at_its_start() {
     });
 }
 
-fn segment_ms(w: &mut Rig) -> String {
-    w.run(|env| async move {
-        let (topics, keys) = (
-            [Resource::topic("app-counts-changelog")],
-            ["segment.ms".into()],
-        );
-        let mut found = client(&env)
-            .admin()
-            .describe_configs(&topics, Some(&keys), false, false)
-            .await
-            .unwrap();
-        found.remove(0).1.unwrap()[0]
-            .value
-            .as_ref()
-            .unwrap()
-            .to_string()
-    })
-}
-
 #[test]
 fn internal_topics_get_the_chosen_partitions_and_settings() {
     story(|w| {
@@ -188,7 +189,10 @@ fn internal_topics_get_the_chosen_partitions_and_settings() {
             w.run_for(10 * SECOND);
             send(w, &["x"]);
             assert_eq!(
-                (instance.handle.metrics().running_tasks, segment_ms(w)),
+                (
+                    instance.handle.metrics().running_tasks,
+                    setting(w, "app-counts-changelog", "segment.ms")
+                ),
                 (2 + 5, value.to_owned())
             );
             instance.stop(w);
