@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::{
-    Consumer, ConsumerRecord, Error, ErrorCode, LogState, Offset, Start, TopicPartition, Uuid,
-};
+use client::{Consumer, ConsumerRecord, Error, LogState, Offset, Start, TopicPartition};
 use env::{Clock, Either, Env, Mono, race};
 use tokio::sync::Notify;
 
@@ -37,8 +35,6 @@ pub(crate) struct Fetched {
 struct Mailbox {
     /// Tells this assignment of the partition from earlier ones.
     token: u64,
-    /// The topic to which `position` belongs. `None` before the first response.
-    topic_id: Option<Uuid>,
     records: Vec<ConsumerRecord>,
     position: Offset,
     log: Option<LogState>,
@@ -88,7 +84,6 @@ impl<E: Env> Fetcher<E> {
         self.next_token += 1;
         let mailbox = Mailbox {
             token: self.next_token,
-            topic_id: None,
             records: Vec::new(),
             position,
             log: None,
@@ -219,15 +214,6 @@ impl<E: Env> Fetching<E> {
             let Some((position, _)) = position.filter(|_| is_current) else {
                 continue;
             };
-            // The consumer keeps its position in a new topic, and so would skip the first records.
-            let topic = self.consumer.cluster().metadata().topic(&at.topic);
-            let id = topic.map(|it| it.id).filter(|id| !id.is_zero());
-            if id.is_some_and(|id| *mailbox.topic_id.get_or_insert(id) != id) {
-                let text = format!("The topic {} was deleted and created again.", at.topic);
-                let error = Error::server_with(ErrorCode::UNKNOWN_TOPIC_ID, Some(&text));
-                *lock(&self.shared.failure) = Some(error);
-                continue;
-            }
             match by_partition.remove(at) {
                 Some(records) if mailbox.records.is_empty() => mailbox.records = records,
                 records => mailbox.records.extend(records.into_iter().flatten()),
