@@ -17,9 +17,9 @@ use crate::data::{Data, Format, OrNull};
 use crate::error::{Fault, Flow};
 use crate::formats::codec::{Codec, Origin};
 use crate::formats::subscription::{self, Instruction, Response, Subscription};
+use crate::graph::Topic;
 use crate::graph::place::Place;
 use crate::graph::port::Port;
-use crate::graph::{NodeId, Topic};
 use crate::state::buffer::well_formed;
 use crate::state::handles::Store;
 use crate::state::history::LateHistory;
@@ -103,8 +103,8 @@ impl<K: Data, V: Data> Table<K, V> {
         let joined = Table::stored(&results, resolver.child("table", Some(name)), store);
         let (keys, foreign_keys, hashed) =
             (self.keys.clone(), other.keys.clone(), left_values.clone());
-        let (to, node, sources) = (topic.name, sender.node, sender.sources.clone());
-        let (kept, responded) = (history.clone(), resolver.node);
+        let (to, node) = (topic.name, sender.node);
+        let (kept, responded) = (history.clone(), responses.name.clone());
         self.port
             .attach(&sender, move |cx, key, Update { new, old }| {
                 let foreign = |value: &Option<V>| {
@@ -126,8 +126,8 @@ impl<K: Data, V: Data> Table<K, V> {
                 );
                 let has_javas_time = cx.work.has_javas_time();
                 if let Some(history) = kept.get().filter(|_| !has_javas_time)
-                    && let time = cx.work.time_at(&sources)
-                    && time > cx.work.time_at(&[responded])
+                    && let time = cx.work.time_of_feed(&to)
+                    && time > cx.work.time_of_input(&responded)
                 {
                     let old = hashed.write_nullable(old.as_ref())?;
                     history.keep(cx, &key, time, old.as_deref())?;
@@ -163,7 +163,7 @@ impl<K: Data, V: Data> Table<K, V> {
             let (bytes, response) =
                 parts.ok_or_else(|| Fault::new("it is not a response of a foreign-key join"))?;
             let key = left.keys.read(bytes, Origin::Repartition)?;
-            let (row, hash) = left.at_response(cx, node, &key, bytes)?;
+            let (row, hash) = left.at_response(cx, &record.at.topic, &key, bytes)?;
             if response.is_quiet && result(cx, &key)?.is_none() {
                 return Ok(());
             }
@@ -216,16 +216,16 @@ struct LeftRows<K, V> {
 }
 
 impl<K: Data, V: Data> LeftRows<K, V> {
-    /// The row that the current record of `source` must meet, and its hash.
+    /// The row that the current response must meet, and its hash.
     fn at_response(
         &self,
         cx: &mut Cx<'_>,
-        source: NodeId,
+        responses: &str,
         key: &K,
         bytes: &[u8],
     ) -> Result<(Option<V>, subscription::Hash), Fault> {
         if let Some(history) = self.history.get().filter(|_| !cx.work.has_javas_time()) {
-            let time = cx.work.time_at(&[source]);
+            let time = cx.work.time_of_input(responses);
             history.forget(cx, time)?;
             if let Some(earlier) = history.at(cx, bytes, time)? {
                 let row = self.values.read_nullable(earlier.as_ref(), Origin::Store)?;

@@ -178,7 +178,7 @@ pub(super) fn trace(graph: &mut Graph, subtopologies: &mut [Subtopology]) -> Vec
 
 /// What the nodes need of the records before them.
 struct Needs {
-    /// The operators that depend on the order, and whose records can come in another one.
+    /// The nodes that depend on the order of their records.
     asked: Vec<NodeId>,
     /// The nodes that depend on time or order, and all before them.
     timed: BTreeSet<NodeId>,
@@ -209,9 +209,9 @@ impl Needs {
         let is_update = |it: &NodeId| matches!(graph.nodes[*it].kind, "to_stream" | "updates");
         // Time cannot wait for other timestamps than those of the inputs, so the records do.
         let retimed = observers().filter(|it| graph.is_retimed(*it));
-        let ordered = (asked.iter().copied().chain(retimed))
-            .chain(timed.iter().copied().filter(is_update))
-            .flat_map(|it| graph.before(it, Edges::ORDER));
+        let updates = timed.iter().copied().filter(is_update);
+        let asked = Vec::from_iter(asked.iter().copied().chain(retimed).chain(updates));
+        let ordered = asked.iter().flat_map(|it| graph.before(*it, Edges::ORDER));
 
         let is_awaited = |result: &NodeId| {
             let mut later = roots.iter().filter(|it| *it != result);
@@ -255,14 +255,16 @@ impl Tracer<'_> {
 
     fn on_two_ways(&self, timelines: &[Timeline]) -> Option<String> {
         let graph = self.graph;
-        let is_mixed = |node: &&NodeId| {
-            // A table behind a foreign-key join ends up right in any order, also if it is suppressed.
-            let mut before = graph.before(**node, Edges::ALL).into_iter();
-            let is_harmless = graph.nodes[**node].kind == "suppress"
-                && before.any(|it| graph.nodes[it].kind == "subscribe");
-            self.timing(timelines, &[**node]).lanes.len() > 1 && !is_harmless
+        // A table behind a foreign-key join ends up right in any order, also if it is suppressed.
+        let is_harmless = |node: NodeId| {
+            let mut before = graph.before(node, Edges::ALL).into_iter();
+            graph.nodes[node].kind == "suppress"
+                && before.any(|it| graph.nodes[it].kind == "subscribe")
         };
-        let name = &graph.nodes[*self.needs.asked.iter().find(is_mixed)?].name;
+        let asked = self.needs.asked.iter().filter(|it| !is_harmless(**it));
+        let mut ordered = asked.flat_map(|it| graph.before(*it, Edges::ORDER));
+        let mixed = ordered.find(|it| self.timing(timelines, &[*it]).lanes.len() > 1)?;
+        let name = &graph.nodes[mixed].name;
         Some(format!(
             "`{name}` needs its records in order, but gets the records of one input both directly and through a topic. Call `repartition` on the direct stream before it. If that is a table, copy it with `to_stream`, `repartition` and `to_table`"
         ))
@@ -308,7 +310,7 @@ impl Tracer<'_> {
         let is_late = |source| (self.links()).any(|it| it.1 == source && self.is_in_cycle(it));
         let meets_late = |source: NodeId| {
             let mut groups =
-                (needs.asked.iter()).map(|it| Vec::from_iter(graph.sources_before(*it)));
+                (needs.ordered.iter()).map(|it| Vec::from_iter(graph.sources_before(*it)));
             is_late(source) || groups.any(|it| it.contains(&source) && it.into_iter().any(is_late))
         };
         let timed = || (own.sources.iter().enumerate()).filter(|(_, it)| needs.timed.contains(it));

@@ -150,8 +150,9 @@ impl Task {
                 self.look_up_due(state, *index)?;
             }
         }
-        // Offsets that a tool or Java has written do not tell other tasks what is due here.
-        self.needs_commit |= self.has_feeds && self.next_due().is_some();
+        // Other tasks wait for the deadlines in the offsets. Those of a tool or of Java have none, and the
+        // task's own can have one of a record that has found its partner since.
+        self.needs_commit |= self.has_feeds && !timeline.timers.is_empty();
         Ok(())
     }
 

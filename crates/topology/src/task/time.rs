@@ -16,7 +16,7 @@ use super::work::{Cx, Work};
 use crate::dsl::millis;
 use crate::error::{Fault, TaskError};
 use crate::graph::flow::{Timeline, Timer, Timing};
-use crate::graph::{Clock, ClockId, NodeId};
+use crate::graph::{Clock, ClockId};
 use crate::state::State;
 
 impl Task {
@@ -263,12 +263,17 @@ impl Work {
         (lanes.iter().map(|it| self.times[*it]).min()).unwrap_or(-1)
     }
 
-    /// The smallest time of the lanes of these source nodes.
-    pub fn time_at(&self, sources: &[NodeId]) -> i64 {
+    /// The time of the lane in which this task reads a topic.
+    pub fn time_of_input(&self, topic: &str) -> i64 {
         let own = &self.plan.subtopologies()[self.subtopology];
-        let inputs = own.sources.iter().zip(&own.timeline.lane_of);
-        let lanes = inputs.filter_map(|(it, lane)| lane.filter(|_| sources.contains(it)));
-        lanes.map(|it| self.times[it]).min().unwrap_or(-1)
+        let input = own.inputs().position(|it| it == topic);
+        self.time_of(input.and_then(|it| own.timeline.lane_of[it]).as_slice())
+    }
+
+    /// The time of the lanes whose records reach a feed.
+    pub fn time_of_feed(&self, topic: &str) -> i64 {
+        let feed = self.plan.feeds().iter().find(|it| it.topic == topic);
+        feed.map_or(-1, |it| self.time_of(&it.lanes))
     }
 
     /// Whether a clock has seen a changed timestamp. The lanes say nothing about its time.

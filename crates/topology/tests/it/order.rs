@@ -2,7 +2,7 @@
 
 use client::{ConsumerRecord, Offset, TimestampMs};
 use ottla_topology::runtime::{InputOffset, MemoryState, Promise, Setup, Task, TaskId, Time};
-use ottla_topology::{Long, Plan, SECOND, TaskOptions, TestDriver, Tumbling, Utf8};
+use ottla_topology::{Long, Plan, SECOND, TaskOptions, TestDriver, Tumbling, Utf8, Within};
 
 use crate::tasks::{NOW, record};
 use crate::{numbers, plan, read, send};
@@ -187,6 +187,29 @@ fn a_writer_commits_its_time_and_its_next_deadline() {
     assert_eq!(commit(&mut task), (5_500, Some(6_000), 1));
     task.promise(0, promise(2, 9_000));
     assert_eq!(commit(&mut task), (9_000, None, 1));
+}
+
+#[test]
+fn a_restarted_writer_withdraws_the_deadline_of_a_record_that_has_found_its_partner() {
+    let plan = plan(|t| {
+        let (left, right) = (t.stream(numbers("left")), t.stream(numbers("right")));
+        let (within, formats) = (Within::of(SECOND), (Utf8, Long, Long));
+        let pairs = left.left_join_stream("pairs", &right, within, formats, |it, _| *it);
+        let all = pairs.group_by("feed", Utf8, Long, |_, _| String::new());
+        all.reduce("sums", |sum, it| sum + it);
+    });
+    let mut state = MemoryState::default();
+    let mut task = waiting(&plan, 0, &[], &state);
+    task.push(0, record("left", 0, "a", 10));
+    task.push(1, record("right", 0, "a", 20));
+    work(&mut task, &state);
+    let commit = task.take_commit(&state).unwrap();
+    assert!(commit.offsets[0].due(FEED).is_some());
+    state.apply(commit.changes);
+
+    let mut task = waiting(&plan, 0, &commit.offsets, &state);
+    assert!(task.needs_commit());
+    assert_eq!(task.take_commit(&state).unwrap().offsets[0].due(FEED), None);
 }
 
 #[test]
