@@ -132,7 +132,7 @@ impl<E: Env> Cluster<E> {
             env: env.clone(),
             rng: env
                 .entropy()
-                .stream("client", types::mutants::hash(&options.client_id)),
+                .stream("client", types::fnv1a(&options.client_id)),
             options,
             metadata: Metadata::default(),
             connections: BTreeMap::new(),

@@ -75,7 +75,7 @@ pub(crate) struct Found {
 impl Found {
     /// The upper half of its mark stands for the cluster, and the lower one for the topic.
     pub fn changelog(&self, store: &StoreSpec, id: TaskId) -> Changelog {
-        let hash = |text: &str| i64::from(types::mutants::hash(text) as u32);
+        let hash = |text: &str| i64::from(types::fnv1a(text) as u32);
         let at = TopicPartition::new(store.topic.clone(), id.partition);
         Changelog {
             store: store.id,

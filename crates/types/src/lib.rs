@@ -7,6 +7,7 @@
 pub mod cluster_id;
 pub mod coverage;
 pub mod error_code;
+mod hash;
 pub mod ids;
 pub mod knobs;
 pub mod lookup_map;
@@ -17,6 +18,7 @@ pub mod time;
 
 pub use cluster_id::ClusterId;
 pub use error_code::ErrorCode;
+pub use hash::fnv1a;
 pub use ids::{
     BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
     TopicPartition, Uuid,

@@ -4,19 +4,6 @@
 //! cargo feature `mutants`, [`activate`] switches on one bug at a time. A second place with the
 //! same bug gets a suffix (`STO-01/b`).
 
-/// The 64-bit FNV-1a hash of a bug's name.
-#[must_use]
-pub const fn hash(name: &str) -> u64 {
-    let bytes = name.as_bytes();
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-    let mut i = 0;
-    while i < bytes.len() {
-        hash = (hash ^ bytes[i] as u64).wrapping_mul(0x0100_0000_01b3);
-        i += 1;
-    }
-    hash
-}
-
 #[cfg(feature = "mutants")]
 mod alive {
     use std::cell::Cell;
@@ -53,7 +40,7 @@ mod alive {
         for bug in &BUGS {
             bug.fetch_and(!FLAGS, Ordering::Relaxed);
         }
-        for hash in names.iter().map(|name| super::hash(name)) {
+        for hash in names.iter().map(|name| crate::fnv1a(name)) {
             entry(hash).store(hash & !FLAGS | ACTIVE, Ordering::Relaxed);
         }
     }
@@ -61,13 +48,13 @@ mod alive {
     /// Switches on a bug for the calling thread alone, so that other tests can run beside it. `None`
     /// switches it off. A simulated world runs in one thread.
     pub fn activate_in_thread(name: Option<&str>) {
-        IN_THREAD.set(name.map(super::hash));
+        IN_THREAD.set(name.map(crate::fnv1a));
     }
 
     /// Whether the code has asked for this bug since the last activation of any bugs.
     #[must_use]
     pub fn was_reached(name: &str) -> bool {
-        entry(super::hash(name)).load(Ordering::Relaxed) & REACHED != 0
+        entry(crate::fnv1a(name)).load(Ordering::Relaxed) & REACHED != 0
     }
 
     #[must_use]
@@ -98,7 +85,7 @@ pub const fn is_active(_hash: u64) -> bool {
 #[macro_export]
 macro_rules! mutant {
     ($name:literal) => {{
-        const HASH: u64 = $crate::mutants::hash($name);
+        const HASH: u64 = $crate::fnv1a($name);
         $crate::mutants::is_active(HASH)
     }};
 }

@@ -96,7 +96,7 @@ impl<H: Host> Entropy for Guest<H> {
         let parts = [
             self.seed,
             self.started.as_nanos() as u64,
-            types::mutants::hash(label),
+            types::fnv1a(label),
             id,
         ];
         let mut seed = [0; 32];

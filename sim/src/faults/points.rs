@@ -3,7 +3,7 @@
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::coverage::{self, POINTS, Point, Rarity};
-use types::mutants::hash;
+use types::fnv1a;
 use world::World;
 use world::seed::mix;
 
@@ -42,7 +42,7 @@ impl Mark {
             Rarity::Uncommon => 12,
             Rarity::Rare => 4,
         };
-        mix(mix(salt.into(), hash(self.1.name)), nth).is_multiple_of(one_in * nth)
+        mix(mix(salt.into(), fnv1a(self.1.name)), nth).is_multiple_of(one_in * nth)
     }
 }
 

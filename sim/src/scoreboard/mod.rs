@@ -215,7 +215,7 @@ impl Scoreboard {
     ) -> Result<(State, PathBuf), SimError> {
         // A short run with other options must not replace the counts of a night.
         let names: String = bugs.iter().map(|bug| bug.name).collect();
-        let hash = types::mutants::hash(&(self.options() + &names));
+        let hash = types::fnv1a(&(self.options() + &names));
         let path = self.state.join(format!("{name}-{hash:016x}.json"));
         let new = State::new(
             crate::program::checksum()?,

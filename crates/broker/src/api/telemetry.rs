@@ -110,6 +110,6 @@ fn subscription<E: Env>(call: &Call<'_, E>, instance: Uuid) -> (i32, Subscriptio
         &address.port().to_string(),
     ];
     let subscription = Subscription::of(&call.context.image(), client);
-    let id = types::mutants::hash(&format!("{instance} {subscription:?}"));
+    let id = types::fnv1a(&format!("{instance} {subscription:?}"));
     (id as i32, subscription)
 }

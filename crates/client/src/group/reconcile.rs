@@ -48,7 +48,7 @@ impl<E: Env> GroupConsumer<E> {
 
     /// In the simulator, members of one process differ only in their client id and the time.
     fn new_member_id(&mut self) -> Str {
-        let client = types::mutants::hash(&self.consumer.cluster().options().client_id);
+        let client = types::fnv1a(&self.consumer.cluster().options().client_id);
         let name = client ^ self.now().0;
         let mut bytes = [0; 16];
         self.env

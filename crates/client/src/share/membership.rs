@@ -28,7 +28,7 @@ pub(super) struct Membership {
 impl Membership {
     pub fn join(cluster: Cluster<AnyEnv>, group_id: Str, topics: Vec<Str>) -> Membership {
         let env = cluster.env().clone();
-        let name = types::mutants::hash(&cluster.options().client_id) ^ cluster.now().0;
+        let name = types::fnv1a(&cluster.options().client_id) ^ cluster.now().0;
         let mut bytes = [0; 16];
         (env.entropy().stream("share member id", name)).fill_bytes(&mut bytes);
         let request = ShareGroupHeartbeatRequest {

@@ -37,7 +37,7 @@ impl<E: Env> Writer<E> {
             allow_auto_create: false,
             ..ProducerOptions::default()
         };
-        let salt = types::mutants::hash(&config.client.client_id);
+        let salt = types::fnv1a(&config.client.client_id);
         Writer {
             rng: Box::new(client.env().entropy().stream("table", salt)),
             client: Client::with_config(client.env(), config),

@@ -31,7 +31,7 @@ impl Slots {
     /// must never change, because workers of different releases have to agree.
     pub fn has(self, id: &TaskId) -> bool {
         // The last byte of a name changes few bits of its hash. The product spreads them.
-        let first = types::mutants::hash(&id.connector).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58;
+        let first = types::fnv1a(&id.connector).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58;
         (self.0 >> ((first + id.task as u64) % SLOT_COUNT)) & 1 == 1
     }
 

@@ -429,7 +429,7 @@ async fn load_catalog<E: Env>(env: &E, plan: &Plan, local: &Arc<Local>) -> Resul
     let (application, local) = (plan.application().to_owned(), local.clone());
     let mut bytes = [0; 16];
     // In the simulator, instances in one process differ only in their application and the time.
-    let name = types::mutants::hash(&application) ^ env.clock().mono().0;
+    let name = types::fnv1a(&application) ^ env.clock().mono().0;
     (env.entropy().stream("process id", name)).fill_bytes(&mut bytes);
     let process_id = Uuid::from_random(bytes).to_string();
     let load = move || Catalog::load(&*local.backend, &application, process_id);

@@ -299,7 +299,7 @@ fn finals<V: topology::Data + std::fmt::Debug>(stream: &Stream<Windowed<String>,
 }
 
 fn digest(text: &str) -> u64 {
-    types::mutants::hash(text) >> 20
+    types::fnv1a(text) >> 20
 }
 
 /// It depends on both values, and on their order.

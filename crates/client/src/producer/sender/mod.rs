@@ -105,7 +105,7 @@ struct Sender {
 
 impl Sender {
     fn new(env: &AnyEnv, client: ClientOptions, options: ProducerOptions) -> Sender {
-        let id = types::mutants::hash(&client.client_id);
+        let id = types::fnv1a(&client.client_id);
         Sender {
             env: env.clone(),
             is_closed: false,
