@@ -106,11 +106,11 @@ The exit code is 1 if the runs differ.")]
     /// Plant known bugs one by one, and show how often the simulator finds each.
     #[command(after_help = "\
 Examples:
-  ottla sim scoreboard --only REP-10
+  ottla sim scoreboard --only quorum-
   ottla sim scoreboard --sample 60 --for 1h
   ottla sim scoreboard --seeds 10000 --control 100000 --threads 2 --write scoreboard.md
 
-This needs a program that was built with the feature `mutants`.
+Only the program that `cargo xtask plant sim` builds and runs has planted bugs.
 Ctrl-C ends the command with its report.
 The same command goes on from there, also with other --seeds, --control, --for or --threads.
 The exit code is 1 if a seed fails with nothing planted, or if --no-misses is not met.")]
@@ -213,7 +213,7 @@ pub(crate) fn planted() -> Option<&'static str> {
 /// How the commands begin that reports suggest.
 pub(crate) fn program() -> String {
     planted().map_or("ottla sim".to_owned(), |bug| {
-        format!("ottla-sim --plant {bug}")
+        format!("cargo xtask plant sim --plant {bug}")
     })
 }
 
@@ -286,7 +286,7 @@ pub enum SimError {
     Log(String),
     /// The two processes cannot be compared.
     Meta(MetaError),
-    /// The program was built without the feature `mutants`.
+    /// The program has no planted bugs.
     NotBuiltIn,
     /// No planted bug has this name.
     NoSuchBug(String),
@@ -309,11 +309,11 @@ impl fmt::Display for SimError {
             SimError::NoSuchBug(name) => {
                 write!(
                     f,
-                    "no planted bug is called {name}: sim/src/mutants lists them"
+                    "no planted bug is called {name}: sim/planted lists them"
                 )
             }
             SimError::NotBuiltIn => f.write_str(
-                "this program contains no planted bugs: it was built without the feature `mutants`",
+                "this program contains no planted bugs: in Ottla's repository, `cargo xtask plant sim` builds and runs one that does",
             ),
         }
     }
@@ -337,8 +337,8 @@ enum Output {
     after_help = "\
 Examples:
   ottla-sim run --for 1m
-  ottla-sim --plant TXN-01 run --transactions --seeds 3
-  ottla-sim --plant TXN-01 view failures/0x0.toml
+  cargo xtask plant sim --plant txn-end-keeps-epoch run --transactions --seeds 3
+  cargo xtask plant sim --plant txn-end-keeps-epoch view failures/0x0.toml
 
 `--help` after a command shows more. Those examples begin with `ottla sim`, which has the same commands."
 )]
@@ -349,7 +349,7 @@ struct Alone {
     /// Log level of `replay --trace`, or levels of modules.
     #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
     log: String,
-    /// Switch on a planted bug, such as REP-01; sim/src/mutants lists them. This needs the feature `mutants`.
+    /// Switch on a bug of sim/planted. Only the program of `cargo xtask plant sim` has them.
     #[arg(long, global = true, value_name = "BUG")]
     plant: Option<String>,
     #[command(subcommand)]
@@ -365,7 +365,7 @@ enum Own {
     Gate(Gate),
     /// Run the micro-benchmarks, and print their CPU time. `cargo xtask bench` counts their instructions.
     Bench(Bench),
-    /// Plant bugs, and count the explanations that show the faulty step. This needs the feature `mutants`.
+    /// Plant bugs, and count the explanations that show the faulty step. This needs `cargo xtask plant sim`.
     Screens(crate::view::trial::Screens),
 }
 
@@ -431,13 +431,13 @@ fn json(value: &impl serde::Serialize) -> String {
 }
 
 fn plant(name: &str) -> Result<(), SimError> {
-    if !scoreboard::is_built_in() {
+    if !crate::planted::is_built_in() {
         return Err(SimError::NotBuiltIn);
     }
-    if crate::mutants::MUTANTS.iter().all(|bug| bug.name != name) {
+    if crate::planted::BUGS.iter().all(|bug| bug.name != name) {
         return Err(SimError::NoSuchBug(name.to_owned()));
     }
-    scoreboard::activate(&[PLANTED.get_or_init(|| name.to_owned())]);
+    crate::planted::activate(&[PLANTED.get_or_init(|| name.to_owned())]);
     Ok(())
 }
 
@@ -482,7 +482,7 @@ pub(crate) fn read_scenario(file: &Path) -> Result<Scenario, SimError> {
     let text = text::decode(&content).unwrap_or_else(|_| String::from_utf8_lossy(&content).into());
     if let Some(bug) = planted_in(&text).filter(|bug| Some(*bug) != planted()) {
         let note = format!(
-            "note: {name} was found with `ottla-sim --plant {bug}`, and that bug is off now"
+            "note: {name} was found with `cargo xtask plant sim --plant {bug}`, and that bug is off now"
         );
         let _ = writeln!(io::stderr(), "{}", printable_lines(&note));
     }

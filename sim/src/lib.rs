@@ -26,7 +26,7 @@
 //! | [`recording`], [`view`] | writes down a run; shows it as a page or as text |
 //! | [`flight`] | replays the flight recording of a real node |
 //! | [`coverage`], [`hunt`] | what runs have reached; looks for new failures with its help |
-//! | [`mutants`], [`scoreboard`] | planted bugs, and which of them are found |
+//! | [`planted`], [`scoreboard`] | planted bugs, and which of them are found |
 #![warn(missing_docs)]
 #![allow(
     clippy::disallowed_types,
@@ -66,12 +66,12 @@ pub mod junit;
 #[doc(hidden)]
 pub mod known;
 #[doc(hidden)]
-pub mod mutants;
-#[doc(hidden)]
 pub mod oracles;
 mod panics;
 #[doc(hidden)]
 pub mod payload;
+#[doc(hidden)]
+pub mod planted;
 mod program;
 mod progress;
 #[doc(hidden)]

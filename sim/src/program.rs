@@ -32,7 +32,7 @@ pub(crate) fn commit() -> String {
     static COMMIT: OnceLock<String> = OnceLock::new();
     let find = || {
         let built = path().ok()?.metadata().ok()?.modified().ok()?;
-        commit_of(Path::new(env!("CARGO_MANIFEST_DIR")), built)
+        commit_of(Path::new(crate::planted::SOURCES), built)
     };
     let unknown = || {
         let checksum = checksum().map_or(String::new(), |it| format!(", checksum {it:08x}"));

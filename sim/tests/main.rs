@@ -7,8 +7,9 @@ mod rig;
 
 mod examples;
 mod guide;
-mod mutants;
 mod oracles;
+#[cfg(planted)]
+mod planted;
 mod readers;
 mod rust_client;
 mod seeds;

@@ -152,7 +152,11 @@ fn wrong_files_are_refused_and_no_scenario_is_lost() {
     let dir = directory("files");
     let recording = FlightRecorder::new(0, 1).file("\x1b[2J", types::Mono(0));
     std::fs::write(dir.join("last.flight"), recording.concat()).unwrap();
-    std::fs::write(dir.join("planted"), "# Planted bug: REP-10\n").unwrap();
+    std::fs::write(
+        dir.join("planted"),
+        "# Planted bug: replication-counts-diverging-fetch\n",
+    )
+    .unwrap();
     for (line, code, part) in [
         ("view failing.toml -o failing.toml", 2, "would replace"),
         ("view planted -o ./planted", 2, "would replace"),
@@ -161,7 +165,11 @@ fn wrong_files_are_refused_and_no_scenario_is_lost() {
         ("view last.flight", 2, "replay last.flight"),
         ("replay last.flight", 0, "\\u{1b}[2J"),
         ("replay last.flight --schedules 2", 2, "has no schedule"),
-        ("replay planted", 2, "--plant REP-10"),
+        (
+            "replay planted",
+            2,
+            "--plant replication-counts-diverging-fetch",
+        ),
         ("replay failing.toml --output json", 2, "only text"),
         ("draw --seed 7 --output json", 0, "\"seed\": 7,"),
         ("draw --seed 4e30", 2, "such as 491 or 0x1eb"),
@@ -223,9 +231,16 @@ fn a_hunt_ends_at_a_signal_and_goes_on() {
     assert!(text.contains("3 x V5"), "{text}");
     assert!(read(&dir, "report.xml").contains("failures=\"1\""));
     let passing = swarm::draw(SHORT_SEED).to_toml();
-    std::fs::write(&file, format!("# Planted bug: TXN-01\n{passing}")).unwrap();
+    std::fs::write(
+        &file,
+        format!("# Planted bug: txn-fetch-reads-past-stable-offset\n{passing}"),
+    )
+    .unwrap();
     let text = sim(&dir, "hunt --runs 0", 1);
-    assert!(text.contains("a hunt with `--plant TXN-01`"), "{text}");
+    assert!(
+        text.contains("a hunt with `--plant txn-fetch-reads-past-stable-offset`"),
+        "{text}"
+    );
     std::fs::write(&file, passing).unwrap();
     let text = sim(&dir, "hunt --runs 0", 0);
     assert!(text.contains("failing.toml passes now"), "{text}");

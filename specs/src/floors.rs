@@ -168,14 +168,15 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
     };
     vec![
         Scenario::new("m15-floors", bounds(2, 1, 2, 0, 1)).kills(&[
-            "DLS-broken-promise",
-            "DLS-floor-before-merge",
-            "DLS-keeps-stale-tail",
-            "DLS-pointer-below-floor",
-            "DLS-reads-merged-pointers",
-            "DLS-sweeps-above-floor",
+            "diskless-pointer-below-promised-floor",
+            "diskless-floor-rises-before-merge",
+            "diskless-leader-keeps-stale-tail",
+            "diskless-pointer-below-floor",
+            "diskless-reads-merged-pointers",
+            "diskless-sweeps-above-floor",
         ]),
-        Scenario::new("m15-switches", bounds(2, 1, 0, 3, 0)).kills(&["DLS-pointer-after-switch"]),
+        Scenario::new("m15-switches", bounds(2, 1, 0, 3, 0))
+            .kills(&["diskless-pointer-after-switch"]),
         Scenario::new("m15-both", bounds(1, 1, 2, 2, 0)),
         Scenario::new("m15-rises", bounds(2, 2, 1, 0, 0)),
     ]

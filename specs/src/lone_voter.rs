@@ -257,7 +257,14 @@ impl LoneVoter {
 
 pub(crate) fn scenarios() -> Vec<Scenario> {
     let must_kill = &[
-        "STO-35", "CON-02", "CON-06", "CON-07", "CON-08", "CON-27", "CON-51", "REP-39",
+        "storage-acknowledges-before-storing",
+        "quorum-commits-before-own-record",
+        "quorum-candidate-keeps-epoch",
+        "quorum-commits-older-epoch-by-counting",
+        "quorum-appends-proposal-in-later-epoch",
+        "quorum-high-watermark-goes-back",
+        "quorum-counts-own-vote-before-sync",
+        "quorum-leader-serves-before-commit",
     ];
     vec![
         Scenario::new(

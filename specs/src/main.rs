@@ -19,7 +19,7 @@ const USAGE: &str = "\
 Usage: ottla-specs [check [MODEL]...]        find nothing in the shipped cores
        ottla-specs exhaust MODEL...          the same in every state, without a limit of time or memory
        ottla-specs refine [MODEL]...         check M1 to M4, and compare each step with the specifications
-       ottla-specs hunt [MODEL]...           find every planted bug (needs --features mutants)
+       ottla-specs hunt [MODEL]...           find every planted bug; run it as `cargo xtask plant models`
        ottla-specs explore MODEL [ADDRESS]   step through a model in a browser
 
 MODEL is one of these names, or its beginning:";
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
         [] => Some(check(&Scenario::all())),
         ["check", names @ ..] => select(Scenario::all(), names).map(|it| check(&it)),
         ["refine", names @ ..] => select(Scenario::specified(), names).map(|it| check(&it)),
-        #[cfg(feature = "mutants")]
+        #[cfg(planted)]
         ["hunt", names @ ..] => select(Scenario::all(), names).map(|it| hunt(&it)),
         ["exhaust", names @ ..] if !names.is_empty() => select(Scenario::all(), names)
             .map(|it| check(&Vec::from_iter(it.into_iter().map(Scenario::exhaustive)))),
@@ -92,7 +92,7 @@ fn check(scenarios: &[Scenario]) -> bool {
     passed
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(planted)]
 fn hunt(scenarios: &[Scenario]) -> bool {
     // The table shows panics of a core.
     std::panic::set_hook(Box::new(|_| {}));
@@ -100,7 +100,7 @@ fn hunt(scenarios: &[Scenario]) -> bool {
     let mut passed = true;
     for scenario in scenarios {
         for bug in scenario.must_kill {
-            types::mutants::activate(Some(bug));
+            switches::activate(&[bug]);
             let outcome = scenario.run();
             let (breaks, steps) = match outcome.verdict {
                 Verdict::Broken { property, actions } => (property, actions.len()),

@@ -391,15 +391,24 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
     };
     vec![
         Scenario::new("single-idempotent", model(Bounds::FULL, false, Acks::All)).kills(&[
-            "TXN-21", "TXN-28", "TXN-30", "TXN-42", "TXN-43", "STO-08", "STO-13", "STO-25",
-            "STO-26", "REP-07",
+            "producer-sequence-does-not-wrap",
+            "producer-refuses-duplicate-in-flight",
+            "producer-duplicate-gets-other-offset",
+            "producer-duplicate-gets-offset-zero",
+            "producer-keeps-rolled-back-batch",
+            "storage-durable-without-sync",
+            "storage-appends-after-disk-failure",
+            "storage-counts-sync-from-before-truncation",
+            "storage-late-sync-lowers-durable-end",
+            "replication-leader-does-not-record-epoch",
         ]),
         Scenario::new(
             "single-transactional",
             model(Bounds::SMALL, true, Acks::All),
         )
-        .kills(&["TXN-35"]),
-        Scenario::new("single-acks-1", model(Bounds::SMALL, false, Acks::Leader)).kills(&["OTT-f"]),
+        .kills(&["txn-second-batch-moves-start"]),
+        Scenario::new("single-acks-1", model(Bounds::SMALL, false, Acks::Leader))
+            .kills(&["replication-counts-write-of-older-log"]),
     ]
 }
 

@@ -22,10 +22,13 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
         batches: 4,
         elections: 1,
     };
-    vec![
-        Scenario::new("m6-stable-offset", model)
-            .kills(&["TXN-01", "TXN-02", "TXN-03", "TXN-05", "TXN-35"]),
-    ]
+    vec![Scenario::new("m6-stable-offset", model).kills(&[
+        "txn-fetch-reads-past-stable-offset",
+        "txn-stable-one-offset-early",
+        "txn-stable-before-marker-commits",
+        "txn-read-committed-ends-at-high-watermark",
+        "txn-second-batch-moves-start",
+    ])]
 }
 
 #[derive(Clone)]

@@ -157,9 +157,9 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
     };
     vec![
         Scenario::new("m14-sweeps", bounds(3, 1, 3, 0)).kills(&[
-            "OBJ-stale-manifest",
-            "OBJ-sweeps-uploads",
-            "OBJ-sweeps-new-topics",
+            "tier-accepts-stale-manifest",
+            "tier-sweeps-uncommitted-uploads",
+            "tier-sweeps-new-topics",
         ]),
         Scenario::new("m14-restore", bounds(3, 1, 1, 1)),
     ]

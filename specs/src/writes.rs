@@ -354,7 +354,12 @@ pub fn scenarios() -> Vec<Scenario> {
         },
         keeps_files,
     };
-    let bugs = &["DEF-written", "STO-upkeep", "STO-upkeep/b", "WRT-beside"];
+    let bugs = &[
+        "deferred-write-counts-as-written",
+        "storage-lone-job-runs-beside-upkeep",
+        "storage-start-passes-durable-end",
+        "storage-sync-runs-beside-lone-job",
+    ];
     vec![
         Scenario::new("m13-schedule", model(4, true)).kills(bugs),
         Scenario::new("m13-few-files", model(3, false)),

@@ -13,7 +13,6 @@ use env::Spawner;
 use security::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
-use types::mutant;
 
 use crate::tls::{Handshake, Stream, TlsAcceptor};
 
@@ -80,7 +79,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Limited<R> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.bytes > self.bytes_max.load(Ordering::Relaxed) && !mutant!("TLS-endless") {
+        if self.bytes > self.bytes_max.load(Ordering::Relaxed) {
             let why = format!("the client has sent more than {BYTES_MAX} bytes for it");
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
         }

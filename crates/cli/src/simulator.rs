@@ -358,7 +358,7 @@ fn failure(error: SimError) -> anyhow::Error {
         | SimError::Log(_)
         | SimError::NoSuchBug(_) => Failure::usage(text).into(),
         SimError::NotBuiltIn => Failure::new(Exit::Precondition, text)
-            .next("build `ottla-sim` with `--features mutants`")
+            .next("run `cargo xtask plant sim scoreboard` there")
             .into(),
         SimError::Meta(_) => Failure::lines(Exit::Failed, text).into(),
     }

@@ -209,7 +209,7 @@ impl Error {
                         | ErrorCode::NETWORK_EXCEPTION
                         | ErrorCode::UNKNOWN_SERVER_ERROR
                         | ErrorCode::KAFKA_STORAGE_ERROR
-                ) && !types::mutant!("WIR-01")
+                )
             }
             Error::Protocol { .. } => true,
             Error::Denied { .. } | Error::Unsupported { .. } | Error::Invalid(_) => false,

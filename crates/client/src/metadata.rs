@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::{MetadataResponse, Str};
-use types::{ErrorCode, Mono, Uuid, mutant};
+use types::{ErrorCode, Mono, Uuid};
 
 use crate::{Error, Result};
 
@@ -190,7 +190,7 @@ impl Metadata {
         }
         self.errors.remove(&name);
         let known = self.topics.get(&name);
-        if known.is_some_and(|known| known.id != topic.topic_id && !types::mutant!("WIR-08")) {
+        if known.is_some_and(|known| known.id != topic.topic_id) {
             self.forget(&name);
         }
         let known = self.topics.get(&name);
@@ -240,7 +240,7 @@ impl Metadata {
         else {
             return false;
         };
-        if leader_epoch <= partition.leader_epoch && !mutant!("CTL-08") {
+        if leader_epoch <= partition.leader_epoch {
             return false;
         }
         partition.leader = leader;
@@ -344,7 +344,6 @@ fn merge(old: Option<&Partition>, new: &MetadataResponsePartition) -> Partition 
     if let Some(old) = old
         && new.leader_epoch >= 0
         && new.leader_epoch < old.leader_epoch
-        && !mutant!("CTL-08/b")
     {
         partition.leader = old.leader;
         partition.leader_epoch = old.leader_epoch;

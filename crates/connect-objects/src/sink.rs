@@ -10,7 +10,6 @@ use connect::{
 use env::{Clock, Entropy, Spawner};
 use futures_util::{TryStreamExt, stream};
 use rand_core::Rng;
-use types::mutant;
 
 use crate::changes::{self, Changes, Row};
 use crate::format::{Content, Shapes};
@@ -78,7 +77,6 @@ impl<E: Env> Sink<E> for ObjectSink<E> {
             let mut range = None;
             if let Some((start, announcement)) =
                 committed.zip(position.as_ref().and_then(Announcement::of))
-                && !mutant!("connect-objects-ignores-an-announced-range")
             {
                 // Other settings would give the files other names, so a whole range is not written again.
                 if has_all(&store, &announcement.keys).await? {
@@ -293,11 +291,7 @@ impl<E: Env> ObjectSink<E> {
                 },
             ));
         }
-        if mutant!("connect-objects-commits-the-end-before-the-upload") {
-            announcements.clone_from(&ends);
-        }
-        if !announcements.is_empty() && !mutant!("connect-objects-uploads-without-an-announcement")
-        {
+        if !announcements.is_empty() {
             self.context.commit(announcements).await?;
         }
         upload(self.context.env().clone(), self.store.clone(), files).await?;

@@ -312,9 +312,6 @@ impl Controller {
             }
         }
         let now = self.image.configs(target);
-        if types::mutant!("CTL-first-value-stays") {
-            changes.retain(|(name, _)| !now.contains_key(name));
-        }
         let mut then = now.clone();
         for (name, value) in &changes {
             match value {

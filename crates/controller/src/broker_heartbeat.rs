@@ -98,9 +98,7 @@ impl Controller {
                 .into(),
             );
         }
-        if !types::mutant!("CTL-stops-as-leader") {
-            self.fence(draft, sessions, &[broker.id], "it shuts down");
-        }
+        self.fence(draft, sessions, &[broker.id], "it shuts down");
         sessions.end(broker.id);
     }
 
@@ -111,11 +109,7 @@ impl Controller {
         epoch: i64,
     ) -> Result<&BrokerRegistration, ErrorCode> {
         match self.image.broker(id) {
-            Some(broker)
-                if broker.epoch == epoch || (epoch >= 0 && types::mutant!("CTL-old-process")) =>
-            {
-                Ok(broker)
-            }
+            Some(broker) if broker.epoch == epoch => Ok(broker),
             None if epoch == NO_SESSION => Err(ErrorCode::BROKER_ID_NOT_REGISTERED),
             _ => Err(ErrorCode::STALE_BROKER_EPOCH),
         }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use metadata::{BrokerEndpoint, BrokerRegistration, Durability, topic};
 use protocol::{BrokerRegistrationRequest, BrokerRegistrationResponse, PartitionChangeRecord};
-use types::{BrokerId, ErrorCode, Mono, mutant, sometimes};
+use types::{BrokerId, ErrorCode, Mono, sometimes};
 
 use crate::Controller;
 use crate::decided::is_small;
@@ -47,7 +47,7 @@ impl Controller {
         let new = self.registration_of(request)?;
         let old = self.image.broker(new.id);
         if let Some(old) = old {
-            if old.incarnation_id == new.incarnation_id && !mutant!("CTL-01") {
+            if old.incarnation_id == new.incarnation_id {
                 sometimes!(Common: "a registration is repeated");
                 return Ok(old.epoch);
             }

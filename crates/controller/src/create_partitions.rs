@@ -73,7 +73,7 @@ impl Controller {
         };
         let invalid = |why: String| Err(Refused::new(ErrorCode::INVALID_PARTITIONS, why));
         let (name, count) = (&request.name, request.count);
-        if **name == *metadata::names::OFFSETS_TOPIC && !types::mutant!("GRP-25") {
+        if **name == *metadata::names::OFFSETS_TOPIC {
             // The coordinator of a group depends on the name of the group and on this number
             // (KAFKA-2336).
             let why = "cannot grow: groups would lose their coordinators and offsets.";

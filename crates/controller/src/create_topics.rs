@@ -72,7 +72,7 @@ impl Controller {
                 });
                 results.push(taken.unwrap_or_else(|refused| failed(&topic.name, refused)));
             }
-            if !request.validate_only || types::mutant!("CTL-validation-creates") {
+            if !request.validate_only {
                 draft.extend(decided.into_records());
                 self.follow_tiering(draft);
             }

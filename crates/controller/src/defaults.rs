@@ -23,7 +23,6 @@ impl Controller {
     pub(crate) fn replication_factor(&self, topic: &str, asked: i16) -> Result<i16, Refused> {
         let config = self.image.broker_config();
         let (key, set) = match topic {
-            names::OFFSETS_TOPIC if types::mutant!("OTT-k") => return Ok(1),
             names::OFFSETS_TOPIC => (
                 "offsets.topic.replication.factor",
                 config.offsets_topic_replication_factor,

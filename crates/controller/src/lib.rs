@@ -305,7 +305,7 @@ impl StateMachine for Controller {
             self.failure.is_none(),
             "a failed controller got a request: {self:?}"
         );
-        if request.needs_proof() && !types::mutant!("CTL-deposed") {
+        if request.needs_proof() {
             out.proof = Some(Record::new(NoOpRecord::default().into()));
         }
         let with = With {
@@ -363,9 +363,7 @@ impl StateMachine for Controller {
         self.follow_settings(&mut draft);
         draft.write(&mut out.records);
         for broker in image.brokers().filter(|broker| !broker.fenced) {
-            if !types::mutant!("CTL-no-sessions") {
-                self.renew_session(&mut soft.sessions, broker.id, now.mono);
-            }
+            self.renew_session(&mut soft.sessions, broker.id, now.mono);
         }
         soft.rebalance_at = self.next_rebalance(now.mono);
     }

@@ -129,7 +129,7 @@ pub fn choose_replicas<B: Copy, R: PartialEq>(
 
 /// If a new partition starts below its min ISR, it commits nothing, so its fenced replicas are eligible.
 pub(crate) fn add_elr(partition: &mut PartitionRegistration, min_insync_replicas: i32) {
-    if partition.isr.len() as i32 >= min_insync_replicas || types::mutant!("OWN-43d") {
+    if partition.isr.len() as i32 >= min_insync_replicas {
         return;
     }
     for (id, directory) in partition.replicas.iter().zip(&mut partition.directories) {

@@ -78,11 +78,7 @@ impl Controller {
     }
 
     pub(crate) fn expire_sessions(&self, draft: &mut Draft, sessions: &mut Sessions, now: Mono) {
-        let horizon = match types::mutant!("CTL-early-fence") {
-            true => now.after_ms(self.image.broker_config().broker_session_timeout_ms),
-            false => now,
-        };
-        let ended = sessions.ends.extract_if(.., |_, end| *end <= horizon);
+        let ended = sessions.ends.extract_if(.., |_, end| *end <= now);
         let mut expired: Vec<BrokerId> = ended.map(|(id, _)| id).collect();
         // A single node that was suspended does not fence itself.
         expired.retain(|id| !self.is_single_node(*id));

@@ -29,9 +29,7 @@ impl Controller {
         }
         for id in self.image.brokers().map(|broker| broker.id) {
             match (self.image.is_drained(id), draft.image().is_drained(id)) {
-                (false, true) if !types::mutant!("CTL-drained-leads") => {
-                    draft.change_all(|it| it.leader == id, |_| ())
-                }
+                (false, true) => draft.change_all(|it| it.leader == id, |_| ()),
                 (true, false) => {
                     // A replica that is not in sync waits for the next rebalance.
                     draft.change_all(

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use metadata::BrokerRegistration;
 use protocol::NoOpRecord;
-use types::{BrokerId, Mono, mutant};
+use types::{BrokerId, Mono};
 
 use crate::draft::Draft;
 
@@ -72,9 +72,8 @@ impl Stalls {
         let unsound = running.count() - sound.len();
         // A broker that is still sound after a session has other storage.
         let has_stored = |id| self.applied.get(id) >= Some(&first_offset);
-        let is_granted = unsound <= sound.len().max(1)
-            || (sound.iter().any(has_stored) && !is_recent(first_at))
-            || mutant!("OWN-hung-disk/all");
+        let is_granted =
+            unsound <= sound.len().max(1) || (sound.iter().any(has_stored) && !is_recent(first_at));
         if is_new && !is_granted {
             draft.push(NoOpRecord::default().into());
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use metadata::names::{SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::{BrokerRegistration, Image, PartitionRegistration, TopicImage};
-use types::{BrokerId, Mono, mutant, sometimes};
+use types::{BrokerId, Mono, sometimes};
 
 use crate::draft::Draft;
 use crate::partition::Rules;
@@ -96,7 +96,7 @@ impl Reachability {
         let witnesses: Vec<i32> = (self.lasting_complaints(draft.image()))
             .filter_map(|(id, accused)| (accused == process).then_some(id.0))
             .collect();
-        if witnesses.is_empty() || mutant!("REP-unreachable") {
+        if witnesses.is_empty() {
             return;
         }
         let (image, mut partitions) = (draft.image().clone(), 0);
@@ -147,8 +147,7 @@ impl Reachability {
                     && !self.is_broken(leader, only)
                     && !self.is_avoided(image, only, now)
             }
-            [_] => true,
-            _ => !(asks_all && mutant!("REP-unreachable/c")),
+            _ => true,
         };
         let is_complete = |id: &BrokerId| isr.contains(id) || partition.elr.contains(id);
         let misses_another = |one: &BrokerId| asked.iter().any(|it| self.is_broken(*one, *it));

@@ -9,7 +9,7 @@ mod diskless;
 mod elections;
 mod kafka_answers;
 mod limits;
-mod mutants;
+mod promises;
 mod properties;
 mod settings;
 mod stalls;

@@ -19,7 +19,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use env::{Either, race};
-use types::mutant;
 
 use crate::permit::{FairSemaphore, Permits};
 
@@ -138,8 +137,7 @@ impl Account {
 
     /// Whether a fetch of this connection may keep its memory while it waits for records.
     pub fn may_wait(&self) -> bool {
-        let is_closed = self.is_closed() && !mutant!("FET-orphan");
-        !self.blocks_others() && !self.is_over_limit() && !is_closed
+        !self.blocks_others() && !self.is_over_limit() && !self.is_closed()
     }
 
     /// Takes private memory, if so much is free.
@@ -312,7 +310,7 @@ impl Held {
     /// their share of the pool in a queue of their own. To wait, a fetch gives its share back. So it must
     /// have no records yet.
     pub async fn grow_for_records(&mut self, bytes: usize) {
-        if !self.try_grow_for_records(bytes) && !mutant!("OWN-unread/b") {
+        if !self.try_grow_for_records(bytes) {
             // Otherwise two fetches could each wait for the permits of the other.
             if let Some(permits) = self.record_permits() {
                 permits.shrink_to(0);

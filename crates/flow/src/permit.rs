@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
-use types::mutant;
 
 /// The node counts as one machine for the work that it does for no single client.
 pub const NO_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
@@ -130,10 +129,7 @@ impl FairSemaphore {
 
     fn machine(self: &Arc<Self>, client: IpAddr) -> Option<Arc<Machine>> {
         let machine_permits = self.machine_permits?;
-        let address = match mutant!("OWN-one-queue") {
-            true => NO_CLIENT,
-            false => machine_of(client),
-        };
+        let address = machine_of(client);
         let mut machines = self.machines();
         let known = machines.entry(address).or_default();
         known.upgrade().or_else(|| {

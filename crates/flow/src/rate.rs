@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::{Mono, mutant};
+use types::Mono;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -53,7 +53,7 @@ impl Deposit {
     pub fn settle(self, bytes: usize) {
         let [paid, due] = [self.bytes, bytes].map(|it| cost_ns(it, self.bytes_per_second));
         let paid_at = &self.throttle.paid_at;
-        if due > paid && !mutant!("OWN-throttle") {
+        if due > paid {
             paid_at.fetch_add(due - paid, Ordering::Relaxed);
         } else if due < paid {
             paid_at.fetch_sub(paid - due, Ordering::Relaxed);

@@ -414,9 +414,7 @@ impl StateMachine for GroupCoordinator {
             }
             soft.groups.insert(group_id.clone(), group);
             self.with_classic(soft, now, group_id, out, |group, turn| {
-                if !types::mutant!("GRP-no-sessions") {
-                    group.start_sessions(turn);
-                }
+                group.start_sessions(turn);
                 if group.size() > turn.config.size_max {
                     // The limit was lowered. The rebalance lets members commit before some of them
                     // are refused.

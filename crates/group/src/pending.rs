@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Str;
-use types::{ProducerId, mutant, sometimes};
+use types::{ProducerId, sometimes};
 
 use crate::footprint::pending_offset_bytes;
 use crate::record::{OffsetAndMetadata, Record};
@@ -65,7 +65,6 @@ impl PendingOffsets {
             value,
         } = record
             && !self.offsets.is_empty()
-            && !mutant!("GRP-17")
         {
             let key = (group_id.clone(), topic.clone(), *partition);
             sometimes!(Uncommon: "a plain commit overtakes a pending offset"
@@ -98,7 +97,7 @@ impl PendingOffsets {
                     partition,
                     value,
                 });
-            } else if is_commit || !mutant!("GRP-07") {
+            } else {
                 self.forget(&key, at..=at);
             }
         }

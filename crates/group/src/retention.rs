@@ -76,11 +76,6 @@ impl GroupCoordinator {
         let Some(pass) = &soft.expiry else {
             // The log is still being replayed. What seems to be the last commit can be an old one
             // (KAFKA-2163).
-            if types::mutant!("GRP-03") {
-                for group_id in self.groups.keys() {
-                    out.records.extend(self.expired_now(group_id, now));
-                }
-            }
             return;
         };
         if pass.due > now.mono {
@@ -135,8 +130,7 @@ impl GroupCoordinator {
             }
             for (partition, offset) in partitions {
                 *examined += 1;
-                let is_pending =
-                    self.pending.contains(group_id, topic, *partition) && !types::mutant!("GRP-16");
+                let is_pending = self.pending.contains(group_id, topic, *partition);
                 sometimes!(Uncommon: "a pending offset is kept from expiry" if is_pending);
                 if is_pending || !self.is_expired(offset, &unused_since, now) {
                     is_left_with_none = false;
@@ -165,17 +159,6 @@ impl GroupCoordinator {
             UnusedSince::CommitOr(moment) => offset.commit_timestamp.max(*moment),
         };
         now_ms.saturating_sub(since.0) >= self.config.offsets_retention_ms
-    }
-
-    /// Only for planted bugs: uses only the time of the commits.
-    pub(crate) fn expired_now(&self, group_id: &Str, now: Now) -> Vec<Record> {
-        let stored = self.groups.get(group_id).into_iter();
-        stored
-            .flat_map(|stored| stored.offsets.topics())
-            .flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)))
-            .filter(|(_, (_, offset))| self.is_expired(offset, &UnusedSince::Commit, now))
-            .map(|(topic, (partition, _))| offset_tombstone(group_id, topic, *partition))
-            .collect()
     }
 
     /// Adds a deletion, and starts it if there is no other.
@@ -286,9 +269,7 @@ impl GroupCoordinator {
         // Otherwise the end of a transaction would bring the group back.
         for (topic, partition) in self.pending.of_group(group_id) {
             sometimes!(Uncommon: "a deleted group has pending offsets");
-            if !types::mutant!("GRP-15")
-                && !write(offset_tombstone(group_id, topic, partition), room, out)
-            {
+            if !write(offset_tombstone(group_id, topic, partition), room, out) {
                 return false;
             }
         }

@@ -44,9 +44,7 @@ impl StoredGroup {
             .filter_map(|(name, partitions)| {
                 let id = image.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
                 let all = partitions.iter().map(|(index, offset)| (*index, &**offset));
-                let current = Vec::from_iter(
-                    all.filter(|(_, offset)| offset.is_for(id) || types::mutant!("GRP-namesake")),
-                );
+                let current = Vec::from_iter(all.filter(|(_, offset)| offset.is_for(id)));
                 (!current.is_empty()).then_some((name, current))
             })
     }

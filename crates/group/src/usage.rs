@@ -86,7 +86,6 @@ fn unused_since(group: &ClassicGroup) -> UnusedSince {
         },
         GroupState::Stable if knows_topics => UnusedSince::Commit,
         // During a rebalance, the next subscriptions are unknown (KAFKA-13636).
-        _ if knows_topics && types::mutant!("GRP-05") => UnusedSince::Commit,
         _ => UnusedSince::Never,
     }
 }

@@ -9,6 +9,6 @@ mod golden;
 mod limits;
 mod many_groups;
 mod many_protocols;
-mod mutants;
+mod promises;
 mod properties;
 mod transcripts;

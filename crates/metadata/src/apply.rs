@@ -95,10 +95,7 @@ impl Image {
                 Ok(())
             }
             MetadataRecord::NoOpRecord(_) => Ok(()),
-            other => match self.security.apply(other) {
-                Err(ImageError::Unsupported { .. }) if types::mutant!("CTL-12") => Ok(()),
-                result => result,
-            },
+            other => self.security.apply(other),
         }
     }
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use protocol::{MetadataRecord, OttlaBucketRecord, OttlaHeadRecord};
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, TopicPartition, Uuid, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, TopicPartition, Uuid};
 
 use crate::floors::{Floor, Phase, Rise};
 use crate::{Image, ImageError, custody};
@@ -157,7 +157,7 @@ impl Head {
                     at_stake: self.at_stake.max(compacted.unwrap_or(0)),
                     ..new
                 };
-                (is_current || mutant!("OBJ-stale-manifest")).then_some(head)?
+                is_current.then_some(head)?
             }
             HeadChange::Trim {
                 start,
@@ -336,10 +336,9 @@ impl Spaces {
             return adopts && self.earlier.contains(&id.space) && !is_named;
         }
         match head {
-            Some(_) if mutant!("OBJ-sweeps-uploads") => !is_named,
             Some(head) => id.stamp < head.version && !is_named,
             // A higher stamp belongs to a head that this state does not know yet.
-            None => id.stamp <= self.last_version || mutant!("OBJ-sweeps-new-topics"),
+            None => id.stamp <= self.last_version,
         }
     }
 

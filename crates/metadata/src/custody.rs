@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use protocol::Str;
-use types::{NextOffset, Uuid, mutant};
+use types::{NextOffset, Uuid};
 
 use crate::configs::resolve::Configs;
 use crate::{ConfigResource, Image, ResourceType};
@@ -141,7 +141,7 @@ impl Custody {
                 self.flushes_done = self.flushes_done.max(flushes);
             }
             Note::Doubt { space, from, to } => {
-                if self.doubts.get(&space).copied() == from && !mutant!("OBJ-forgets-doubts") {
+                if self.doubts.get(&space).copied() == from {
                     self.doubts.remove(&space);
                     self.doubts.extend(to.map(|it| (space, it)));
                 }

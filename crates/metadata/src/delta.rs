@@ -92,10 +92,7 @@ impl Delta {
                 |index: &i32, partition| old.partitions.get(index) == Some(partition);
             let configure = (new.partitions.iter())
                 .filter(|(index, partition)| is_here(partition) && is_as_before(index, partition))
-                .map(|(index, partition)| match types::mutant!("CTL-06") {
-                    true => host(new, *index, partition),
-                    false => ReplicaChange::Configure(new.id_of(*index), new.config.clone()),
-                });
+                .map(|(index, _)| ReplicaChange::Configure(new.id_of(*index), new.config.clone()));
             others.extend(configure);
         }
         removals.extend(others);

@@ -9,7 +9,7 @@
 //! `specs/src/floors.rs` checks these rules.
 
 use protocol::OttlaHeadRecord;
-use types::{LeaderEpoch, NextOffset, Offset, mutant};
+use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::bucket::{Head, ObjectId, Spaces};
 
@@ -64,7 +64,6 @@ impl Head {
         match self.floor.map(|it| it.phase) {
             None => Offset(0),
             Some(Phase::Closed { end }) => end,
-            Some(_) if mutant!("DLS-reads-merged-pointers") => Offset(0),
             Some(_) => self.end.position(),
         }
     }
@@ -72,18 +71,15 @@ impl Head {
     /// Whether a leader may append a pointer. Its node has promised to append none below `promised`.
     #[must_use]
     pub fn takes_pointer(&self, stamp: i64, promised: i64) -> bool {
-        self.floor.is_some_and(|it| {
-            (it.phase == Phase::Open || mutant!("DLS-pointer-after-switch"))
-                && (stamp >= it.stamp || mutant!("DLS-pointer-below-floor"))
-                && (stamp >= promised || mutant!("DLS-broken-promise"))
-        })
+        self.floor
+            .is_some_and(|it| it.phase == Phase::Open && stamp >= it.stamp && stamp >= promised)
     }
 
     /// Whether a new leader must cut off its batches from [`Head::settled_end`] on, if the first of them
     /// has this epoch.
     #[must_use]
     pub fn outdates(&self, epoch: LeaderEpoch) -> bool {
-        self.floor.is_some_and(|it| epoch < it.epoch) && !mutant!("DLS-keeps-stale-tail")
+        self.floor.is_some_and(|it| epoch < it.epoch)
     }
 
     /// The head after `diskless.enable` has changed, or `None` if it has not. `version` was never used.
@@ -110,7 +106,7 @@ impl Head {
     /// `None` if the request is early or outdated.
     pub(crate) fn risen(&self, rise: Rise, next_version: i64) -> Option<Head> {
         let end = self.settled_end();
-        let is_merged = rise.log_end.position() <= end || mutant!("DLS-floor-before-merge");
+        let is_merged = rise.log_end.position() <= end;
         let old = self.open_floor()?;
         if !is_merged || !(old.stamp + 1..next_version).contains(&rise.stamp) {
             return None;
@@ -143,7 +139,7 @@ impl Spaces {
     #[must_use]
     pub fn is_shared_garbage(&self, id: ObjectId, lowest_floor: i64, adopts: bool) -> bool {
         match id.space == self.own {
-            true => id.stamp < lowest_floor || mutant!("DLS-sweeps-above-floor"),
+            true => id.stamp < lowest_floor,
             false => adopts && self.earlier.contains(&id.space) && lowest_floor > 0,
         }
     }

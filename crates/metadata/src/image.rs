@@ -334,8 +334,7 @@ impl Image {
     /// The settings of the topic with this name. The topic need not exist.
     pub(crate) fn topic_config(&self, name: &Str) -> Arc<TopicConfig> {
         let own = self.configs(&ConfigResource::new(ResourceType::Topic, name.clone()));
-        let forgets_own = types::mutant!("CMP-17") && !self.layers().of_all_brokers().is_empty();
-        if own.is_empty() || forgets_own {
+        if own.is_empty() {
             return self.topic_defaults.clone();
         }
         Arc::new(TopicConfig::resolve(&self.layers(), own))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::client_quota_record::EntityData;
 use protocol::{ClientQuotaRecord, MetadataRecord, Str};
 use security::Secret;
-use security::acl::{Acl, Permission};
+use security::acl::Acl;
 use security::delegation::Token;
 use security::quota::{Entity, Kind, Rate};
 use security::sasl::scram::{Credential, Hash};
@@ -87,7 +87,7 @@ impl SecurityImage {
                 let key = (r.name.detached(), new.hash);
                 if *r.name == *Decoys::USER {
                     self.decoys.set_secret(new);
-                } else if self.credentials.get(&key).is_none() || !types::mutant!("SEC-f") {
+                } else {
                     self.decoys.add(&new);
                     if let Some(old) = self.credentials.insert(key, Arc::new(new)) {
                         self.decoys.remove(&old);
@@ -131,11 +131,7 @@ impl SecurityImage {
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let acls = self
-            .acls
-            .iter()
-            .filter(|(_, acl)| acl.permission == Permission::Allow || !types::mutant!("SEC-e"))
-            .map(|(id, acl)| acl.to_record(id).into());
+        let acls = self.acls.iter().map(|(id, acl)| acl.to_record(id).into());
         let users = (self.credentials.iter()).map(|((user, _), it)| it.to_record(user).into());
         let tokens = self.tokens.values().map(|it| it.to_record().into());
         let quotas = (self.quotas.iter())

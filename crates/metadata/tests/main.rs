@@ -2,6 +2,6 @@
 
 mod image;
 mod kafka_keys;
-mod mutants;
+mod promises;
 mod settings;
 mod settings_page;

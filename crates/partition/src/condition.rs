@@ -8,7 +8,7 @@
 //! *trial* comes first: the replica fetches all that it would cut, and throws it away. If the leader
 //! cannot read it, nothing is cut.
 
-use types::{BrokerId, LeaderEpoch, NextOffset, Offset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, sometimes};
 
 use crate::defect::{Defect, Membership, Remedy, Standing};
 use crate::effect::Cut;
@@ -142,8 +142,7 @@ impl Condition {
     ) -> bool {
         let disputes = matches!(answer, LeaderAnswer::Diverging(it) if committed <= it.end)
             && asked.leader_epoch == now.leader_epoch
-            && now.is_uncompared
-            && !mutant!("REP-fuller-log-gives-in");
+            && now.is_uncompared;
         sometimes!(Rare: "a follower asks for a comparison before it cuts its log" if disputes);
         self.disputed_in = disputes.then_some(now.leader_epoch);
         disputes
@@ -168,10 +167,14 @@ impl Condition {
             return Defect::DroppedAppends.report(now, extent.filter(|_| can_lead));
         }
         let first = self.first_damaged(faulty, replica.log_start());
-        let first = first.filter(|_| !(replica.is_leader() && mutant!("STO-42")));
         // The leader may have dropped a tombstone or a marker that the records before the damage need.
-        let repairs_all = is_compacted && !mutant!("CMP-repair");
-        let first = first.map(|at| if repairs_all { replica.log_start() } else { at });
+        let first = first.map(|at| {
+            if is_compacted {
+                replica.log_start()
+            } else {
+                at
+            }
+        });
         self.damage = first.map(|from| self.damage_at(from, now));
         if let Some(damage) = self.damage {
             sometimes!(Uncommon: "a replica reports damage");

@@ -4,7 +4,7 @@
 //! controller also starts a new leader epoch, so no earlier fetch of this replica can bring it back
 //! into the ISR. Only then may the replica cut off damage and fetch the records again.
 
-use types::{BrokerId, LeaderEpoch, PartitionEpoch, mutant};
+use types::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 use crate::extent::Extent;
 use crate::report::{Health, Report};
@@ -78,7 +78,6 @@ impl Defect {
             _ if !now.has_successor => Remedy::Wait,
             Defect::Unusable if now.standing == Standing::Eligible => Remedy::Resign,
             Defect::Unusable => Remedy::Wait,
-            Defect::Damaged(_) if mutant!("OTT-repair") => Remedy::Repair,
             Defect::Damaged(_) if is_relied_on => Remedy::Resign,
             Defect::Damaged(_) if now.leader == BrokerId::NONE => Remedy::Wait,
             Defect::Damaged(epoch) if now.leader_epoch == epoch => Remedy::Resign,

@@ -1,6 +1,6 @@
 //! Decides when the copy of a partition has all that its fenced source will ever acknowledge.
 
-use types::{LeaderEpoch, Mono, NextOffset, mutant};
+use types::{LeaderEpoch, Mono, NextOffset};
 
 /// What the leader at the source has said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,10 +31,9 @@ impl Drain {
     /// Returns whether the copy has been complete for `stand_ms`. A fence that is not exact needs that time
     /// for the requests that have passed it already.
     pub fn observe(&mut self, now: Mono, source: SourceEnd, copy: CopyEnd, stand_ms: i64) -> bool {
-        let is_fenced = source.has_fence || mutant!("link-trusts-a-leader-without-the-fence");
-        let is_equal = source.log_end == copy.end || mutant!("link-closes-before-the-end");
+        let is_equal = source.log_end == copy.end;
         let agrees = source.leader_epoch == copy.agreed_in;
-        if !is_fenced || !is_equal || !agrees || copy.expects_more {
+        if !source.has_fence || !is_equal || !agrees || copy.expects_more {
             self.complete = None;
             return false;
         }

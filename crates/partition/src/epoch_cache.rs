@@ -1,6 +1,6 @@
 //! The start offsets of the leader epochs in a log (KIP-101, KIP-279).
 
-use types::{LeaderEpoch, NextOffset, Offset, mutant};
+use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::pack::packed;
 
@@ -77,12 +77,7 @@ impl EpochCache {
     }
 
     /// Removes epochs that start at or after `end`.
-    pub fn truncate_from_end(&mut self, end: NextOffset, log_end: NextOffset) {
-        // Do not return early if there is nothing to truncate: the log can already be truncated,
-        // while the entries are not.
-        if mutant!("REP-30") && end >= log_end {
-            return;
-        }
+    pub fn truncate_from_end(&mut self, end: NextOffset) {
         while let Some(last) = self.latest()
             && last.start >= end.position()
         {
@@ -123,11 +118,7 @@ impl EpochCache {
                 end: log_end,
             });
         };
-        let epoch = if mutant!("REP-03") {
-            asked
-        } else {
-            floor.unwrap_or(asked)
-        };
+        let epoch = floor.unwrap_or(asked);
         Some(EpochEnd {
             epoch,
             end: next.start.end_before(),

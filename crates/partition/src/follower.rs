@@ -17,7 +17,7 @@
 
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
-    mutant, sometimes,
+    sometimes,
 };
 
 use crate::batch::BatchMeta;
@@ -99,20 +99,15 @@ impl Replica {
         // Producers must not wait for the disk twice, or while the start moves. But a new leader can
         // demand a cut, so the first fetch from it waits.
         let has_end = !self.is_ahead() || self.agreed.is_some();
-        let may_move = self.agreed.is_some() && !mutant!("OWN-moving-start");
+        let may_move = self.agreed.is_some();
         let has_start = self.log_start >= self.log_start_asked || may_move;
         let is_ready = self.is_follower() && has_end && has_start;
-        let skips_check = mutant!("REP-12") || (self.agreed.is_some() && mutant!("REP-06"));
         is_ready.then(|| FetchPosition {
             leader_epoch: self.leader_epoch,
             log_start: self.log_start,
             log_end: self.log_end,
-            held_end: if mutant!("OTT-i") {
-                self.log_end
-            } else {
-                self.held_end()
-            },
-            last_epoch: self.last_epoch().filter(|_| !skips_check),
+            held_end: self.held_end(),
+            last_epoch: self.last_epoch(),
         })
     }
 
@@ -167,8 +162,7 @@ impl Replica {
             if self.in_sync.is_changing);
         sometimes!(Common: "a leader steps down without a record in its epoch"
             if self.is_leader() && self.epoch_start == self.log_end);
-        let keeps_agreement = self.role == (Role::Follower { leader }) && mutant!("REP-06");
-        if leader_epoch != self.leader_epoch && !keeps_agreement {
+        if leader_epoch != self.leader_epoch {
             self.agreed = None;
         }
         self.role = Role::Follower { leader };
@@ -176,19 +170,10 @@ impl Replica {
         self.partition_epoch = partition_epoch;
         self.in_sync = InSync::default();
         // It may have led an epoch without records.
-        if !mutant!("REP-30/b") {
-            (self.log.epochs).truncate_from_end(self.log_end, self.log_end);
-        }
+        self.log.epochs.truncate_from_end(self.log_end);
         // The new leader may have these batches, so the error must leave the outcome open.
-        let error = match mutant!("OTT-m") {
-            true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-            false => ErrorCode::REQUEST_TIMED_OUT,
-        };
-        self.waiting.refuse_all(error, out);
+        self.waiting.refuse_all(ErrorCode::REQUEST_TIMED_OUT, out);
         self.want_sync(out);
-        if mutant!("REP-01") && self.high_watermark < self.log_end {
-            self.cut(self.high_watermark, out);
-        }
     }
 
     pub(crate) fn leader_answered(
@@ -200,7 +185,7 @@ impl Replica {
         let is_current = self
             .fetch_position()
             .is_some_and(|at| at.reads_like(&asked));
-        if !(is_current || mutant!("REP-08") && self.is_follower()) {
+        if !is_current {
             sometimes!(Common: "a follower drops an outdated answer of its leader");
             return;
         }
@@ -227,10 +212,9 @@ impl Replica {
             }
             LeaderAnswer::OutOfRange { log_start } => {
                 // An empty log can end after the leader's, if the election was unclean.
-                let is_useless =
-                    self.log_end.position() < log_start || self.is_empty() || mutant!("REP-28");
+                let is_useless = self.log_end.position() < log_start || self.is_empty();
                 let is_news = log_start >= Offset(0) && log_start != self.log_start;
-                if is_useless && is_news && !mutant!("REP-29") {
+                if is_useless && is_news {
                     sometimes!(Uncommon: "a follower is out of the leader's range and starts anew");
                     self.end_with(Cut::Restart { at: log_start }, out);
                 }
@@ -247,7 +231,6 @@ impl Replica {
             && self.log_end.position() == leader.log_start
             && !self.is_empty()
             && self.last_epoch() != Some(self.leader_epoch)
-            && !mutant!("OWN-18ec8")
     }
 
     pub(crate) fn replicate(
@@ -263,7 +246,7 @@ impl Replica {
             return;
         };
         let epochs = self.last_epoch().unwrap_or(LeaderEpoch::NONE)..=self.leader_epoch;
-        if (!epochs.contains(&leader_epoch) && !mutant!("REP-32")) || !batch.fits_at(base_offset) {
+        if !epochs.contains(&leader_epoch) || !batch.fits_at(base_offset) {
             sometimes!(Rare: "a follower refuses a batch for its epoch or offset");
             return;
         }

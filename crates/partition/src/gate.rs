@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, mutant, sometimes};
+use types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, sometimes};
 
 use crate::replica::Replica;
 
@@ -61,17 +61,14 @@ impl<W> Gate<W> {
             sometimes!(Common: "a transactional write is refused at once");
             return Admission::Refuse(write, error);
         }
-        let is_open = open_epoch(replica, id).is_some_and(|it| it == epoch || mutant!("TXN-10"));
+        let is_open = open_epoch(replica, id) == Some(epoch);
         match self.waiting.entry((id, epoch)) {
-            Entry::Occupied(_) if mutant!("TXN-09") => Admission::Pass(write),
             Entry::Occupied(queue) => {
                 sometimes!(Common: "a second write waits for a verification");
                 queue.into_mut().writes.push(write);
                 Admission::Wait
             }
-            Entry::Vacant(_) if is_open || !must_verify || mutant!("TXN-07") => {
-                Admission::Pass(write)
-            }
+            Entry::Vacant(_) if is_open || !must_verify => Admission::Pass(write),
             Entry::Vacant(place) => {
                 place.insert(Queue {
                     writes: vec![write],
@@ -95,8 +92,7 @@ impl<W> Gate<W> {
             return (Vec::new(), answer);
         };
         let is_outdated = match answer {
-            Ok(()) => !guard
-                .is_some_and(|asked_in| asked_in == replica.leader_epoch() || mutant!("TXN-32")),
+            Ok(()) => guard != Some(replica.leader_epoch()),
             // The producer may have added the partition after the first write, and before the others.
             Err(error) => error == ErrorCode::TRANSACTION_ABORTABLE && writes.len() > 1,
         };
@@ -125,17 +121,11 @@ impl<W> Gate<W> {
     ) -> Result<(), ErrorCode> {
         check(replica, id, epoch)?;
         if is_bumped {
-            let known = replica.producers().producer(id);
-            if known.is_some_and(|it| it.producer_epoch == epoch) && mutant!("TXN-13") {
-                return Err(ErrorCode::INVALID_TXN_STATE);
-            }
-            if open_epoch(replica, id) == Some(epoch) && !mutant!("TXN-12") {
+            if open_epoch(replica, id) == Some(epoch) {
                 sometimes!(Uncommon: "a late marker meets the next transaction");
                 return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
             }
-        } else if let Some(queue) = self.waiting.get_mut(&(id, epoch))
-            && !mutant!("TXN-08")
-        {
+        } else if let Some(queue) = self.waiting.get_mut(&(id, epoch)) {
             sometimes!(Uncommon: "a marker overtakes a verification");
             queue.guard = None;
         }

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionEpoch, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionEpoch, sometimes};
 
 use crate::effect::Effect;
 use crate::follower::FetchPosition;
@@ -60,7 +60,7 @@ impl Progress {
         let Some(before) = before else { return };
         let has_synced = before.held_end < self.held_end.min(before.log_end);
         self.synced_since_check = has_synced || before.synced_since_check;
-        let has_same_end = self.log_end == before.log_end && !mutant!("REP-ahead/d");
+        let has_same_end = self.log_end == before.log_end;
         if has_synced && has_same_end {
             // It only reports a sync. Its last fetch may still reach the aim.
             (self.aim, self.is_close) = (before.aim, before.is_close);
@@ -72,7 +72,7 @@ impl Progress {
         // Producers must not wait for a follower that fetches while its disk stands still.
         let disk_works =
             self.held_end == self.log_end || self.synced_since_check || before.is_close;
-        self.is_close = keeps_pace && (disk_works || mutant!("REP-ahead/e"));
+        self.is_close = keeps_pace && disk_works;
     }
 }
 
@@ -103,7 +103,7 @@ impl InSync {
         adding: &[BrokerId],
         eligible: Vec<BrokerId>,
     ) -> InSync {
-        let counts = |id: &&BrokerId| !adding.contains(id) || mutant!("OWN-growing");
+        let counts = |id: &&BrokerId| !adding.contains(id);
         InSync {
             isr: isr.into_iter().collect(),
             replication_factor: replicas.iter().filter(counts).count(),
@@ -115,8 +115,11 @@ impl InSync {
 
     /// The followers that the controller can elect. `None` stands for one that has not fetched.
     fn electable(&self, me: BrokerId) -> impl Iterator<Item = Option<&Progress>> {
-        let joining = self.joining.iter().filter(|_| !mutant!("REP-15"));
-        let others = self.isr.iter().chain(joining).filter(move |id| **id != me);
+        let others = self
+            .isr
+            .iter()
+            .chain(&self.joining)
+            .filter(move |id| **id != me);
         others.map(|id| self.followers.get(id))
     }
 
@@ -129,8 +132,8 @@ impl InSync {
 
     /// The offset before which all replicas in the ISR have deleted the log.
     pub(crate) fn low_watermark(&self, me: BrokerId, own_start: Offset) -> Option<Offset> {
-        let mut all = self.electable(me).filter(|_| !mutant!("REP-early-deleted"));
-        all.try_fold(own_start, |low, it| Some(low.min(it?.log_start)))
+        self.electable(me)
+            .try_fold(own_start, |low, it| Some(low.min(it?.log_start)))
     }
 
     pub(crate) fn log_starts(&self) -> impl Iterator<Item = Offset> {
@@ -167,7 +170,6 @@ impl Replica {
             && at.leader_epoch == self.leader_epoch
             && self.is_leader()
             && !is_electable()
-            && !mutant!("OWN-empty-follower")
     }
 
     /// Whether the high watermark waits for a follower that is not in the ISR yet.
@@ -210,16 +212,12 @@ impl Replica {
             return;
         }
         let is_outside = !self.in_sync.isr.contains(&follower.id);
-        let may_join = is_outside && (follower.is_active || mutant!("REP-21"));
+        let may_join = is_outside && follower.is_active;
         let mut progress = Progress {
             broker_epoch: follower.broker_epoch,
             log_start: at.log_start,
             log_end: at.log_end,
-            held_end: if mutant!("REP-ahead") {
-                at.log_end
-            } else {
-                at.held_end.min(at.log_end)
-            },
+            held_end: at.held_end.min(at.log_end),
             aim: None,
             is_close: false,
             synced_since_check: false,
@@ -242,17 +240,14 @@ impl Replica {
 
     /// Whether a fetch comes from a replica of this epoch whose log agrees with this one.
     fn counts(&self, id: BrokerId, at: &FetchPosition) -> bool {
-        let epoch_is_current = at.leader_epoch == self.leader_epoch || mutant!("REP-04");
+        let epoch_is_current = at.leader_epoch == self.leader_epoch;
         let from = at.log_end.position();
-        let agrees = match self.readable(Isolation::LogEnd, None, at.last_epoch, from) {
-            Ok(Readable::UpTo(_)) => true,
-            Ok(Readable::Diverging(_)) => mutant!("REP-10"),
-            Err(_) => false,
-        };
+        let readable = self.readable(Isolation::LogEnd, None, at.last_epoch, from);
+        let agrees = matches!(readable, Ok(Readable::UpTo(_)));
         sometimes!(Common: "a follower with another log is not counted" if !agrees);
         sometimes!(Common: "a fetch from another epoch is not counted" if !epoch_is_current);
         sometimes!(Uncommon: "an empty follower must start anew" if self.must_start_anew(id, at));
-        let is_replica = self.in_sync.replicas.contains(&id) || mutant!("REP-25");
+        let is_replica = self.in_sync.replicas.contains(&id);
         epoch_is_current
             && agrees
             && !self.must_start_anew(id, at)
@@ -261,18 +256,14 @@ impl Replica {
     }
 
     fn has_caught_up(&self, id: BrokerId, at: &Progress) -> bool {
-        let end = if mutant!("REP-ahead/b") {
-            at.log_end
-        } else {
-            at.held_end
-        };
+        let end = at.held_end;
         // An earlier leader may have committed everything before the start of this epoch.
-        let has_older = end >= self.epoch_start || mutant!("REP-05");
-        let has_committed = end >= self.high_watermark || mutant!("REP-45");
+        let has_older = end >= self.epoch_start;
+        let has_committed = end >= self.high_watermark;
         // Records before the leader's log start could not be compared.
         let is_compared = at.log_start >= self.log_start;
         // Below min ISR the high watermark stands still, so a follower can reach it and still lag.
-        let keeps_up = !self.in_sync.lags(id) || (!self.has_min_isr() && mutant!("REP-40"));
+        let keeps_up = !self.in_sync.lags(id);
         has_older && has_committed && is_compared && keeps_up
     }
 
@@ -281,10 +272,9 @@ impl Replica {
             return;
         }
         self.in_sync.required = required;
-        for (id, follower) in &mut self.in_sync.followers {
+        for follower in self.in_sync.followers.values_mut() {
             // A follower that is ahead of a slow disk needs two syncs to reach the high watermark.
-            follower.is_close &= follower.synced_since_check
-                || (mutant!("REP-34") && !self.in_sync.replicas.contains(id));
+            follower.is_close &= follower.synced_since_check;
             follower.synced_since_check = false;
         }
         if !self.in_sync.is_changing && self.staying().count() < self.in_sync.isr.len() {
@@ -301,9 +291,6 @@ impl Replica {
             sometimes!(Common: "a change of the ISR fails and is proposed again");
             sometimes!(Common: "a change that adds to the ISR fails"
                 if self.in_sync.joining.is_some());
-            if mutant!("REP-16") {
-                self.in_sync.joining = None;
-            }
             self.propose(None, out);
         }
     }

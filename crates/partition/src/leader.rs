@@ -6,8 +6,7 @@
 //! undoes this.
 
 use types::{
-    ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionEpoch, TimestampMs, mutant,
-    sometimes,
+    ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionEpoch, TimestampMs, sometimes,
 };
 
 use crate::batch::{Acks, BatchMeta, Origin};
@@ -26,9 +25,8 @@ impl Replica {
         members: InSync,
         out: &mut Vec<Effect>,
     ) {
-        let stale = (leader_epoch, partition_epoch) <= self.registration() && !mutant!("REP-35");
-        let is_repeated = (leader_epoch, partition_epoch) == self.registration();
-        if self.has_ended() || (stale && !(is_repeated && mutant!("CTL-06"))) {
+        let stale = (leader_epoch, partition_epoch) <= self.registration();
+        if self.has_ended() || stale {
             return;
         }
         let new_epoch = leader_epoch != self.leader_epoch || !self.is_leader();
@@ -39,16 +37,11 @@ impl Replica {
         self.role = Role::Leader;
         self.agreed = None;
         self.leader_epoch = leader_epoch;
-        if new_epoch || !mutant!("REP-18") {
-            self.partition_epoch = partition_epoch;
-        }
+        self.partition_epoch = partition_epoch;
         // In a new epoch, a follower may have truncated its log. In the same epoch it can only have
         // more. Forget replicas that were removed.
         let mut followers = std::mem::take(&mut self.in_sync.followers);
-        followers.retain(|broker, _| match members.replicas.contains(broker) {
-            true => !new_epoch || mutant!("REP-44"),
-            false => mutant!("REP-34"),
-        });
+        followers.retain(|broker, _| !new_epoch && members.replicas.contains(broker));
         self.in_sync = InSync {
             required: self.in_sync.required.filter(|_| !new_epoch),
             followers,
@@ -61,13 +54,9 @@ impl Replica {
                 if self.last_stable_offset() < self.high_watermark);
             self.epoch_start = self.log_end;
             let start = self.log_end.position();
-            if !mutant!("REP-07") {
-                self.log.epochs.assign(leader_epoch, start);
-            }
+            self.log.epochs.assign(leader_epoch, start);
         }
-        if new_epoch || !mutant!("REP-17") {
-            self.after_config_or_isr(out);
-        }
+        self.after_config_or_isr(out);
     }
 
     /// The high watermark may advance now, or it can no longer advance.
@@ -105,7 +94,7 @@ impl Replica {
         expected: Option<LogPosition>,
         out: &mut Vec<Effect>,
     ) {
-        match self.judge(now, batch, acks, origin, expected) {
+        match self.judge(batch, acks, origin, expected) {
             Err(error) => out.push(Effect::Appended {
                 token,
                 result: Err(error),
@@ -116,14 +105,12 @@ impl Replica {
     }
 
     fn judge(
-        &mut self,
-        now: Mono,
+        &self,
         batch: &BatchMeta,
         acks: Acks,
         origin: Origin,
         expected: Option<LogPosition>,
     ) -> Result<Verdict, ErrorCode> {
-        let expected = expected.filter(|_| !mutant!("GRP-19"));
         self.check_leader(expected.map(|expected| expected.leader_epoch))?;
         if expected.is_some_and(|expected| expected.log_end != self.log_end) {
             sometimes!(Rare: "a coordinator appends at an outdated position");
@@ -147,10 +134,6 @@ impl Replica {
         };
         if acks == Acks::All && !self.has_min_isr() {
             sometimes!(Common: "a write is refused because the ISR is too small");
-            if verdict == Ok(Verdict::New) && mutant!("TXN-45") {
-                let epoch = self.leader_epoch;
-                self.log.apply(now, epoch, self.log_end.position(), batch);
-            }
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         verdict
@@ -174,20 +157,7 @@ impl Replica {
             if span.last_offset.is_before(self.epoch_start));
         sometimes!(Uncommon: "a retry finds its batch deleted"
             if span.last_offset < self.log_start);
-        if mutant!("TXN-28") && span.last_offset.next() > self.high_watermark {
-            out.push(Effect::Appended {
-                token,
-                result: Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
-            });
-            return;
-        }
-        let base_offset = if mutant!("TXN-42") {
-            Offset(0)
-        } else if mutant!("TXN-30") {
-            self.log_end.position()
-        } else {
-            span.base_offset()
-        };
+        let base_offset = span.base_offset();
         self.answer(
             token,
             acks,
@@ -280,8 +250,7 @@ impl Replica {
 
     /// Commits everything that all replicas in the ISR have, if the ISR is large enough (KIP-966).
     pub(crate) fn advance_high_watermark(&mut self, out: &mut Vec<Effect>) {
-        let enough = self.has_min_isr() || mutant!("REP-22");
-        if !self.is_leader() || !enough {
+        if !self.is_leader() || !self.has_min_isr() {
             return;
         }
         if let Some(held) = self.in_sync.held_by_all(self.config.me, self.held_end()) {

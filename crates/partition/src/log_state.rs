@@ -1,6 +1,6 @@
 //! State that is derived from the batches of a log: leader epochs, producers, transactions.
 
-use types::{LeaderEpoch, Mono, Offset, mutant};
+use types::{LeaderEpoch, Mono, Offset};
 
 use crate::batch::BatchMeta;
 use crate::epoch_cache::{EpochCache, EpochEntry};
@@ -49,7 +49,7 @@ impl LogState {
         let mut applied = Applied::default();
         let latest = self.epochs.latest();
         let is_new = latest.is_none_or(|latest| latest.epoch < leader_epoch);
-        if is_new && !(mutant!("STO-10") && leader_epoch == LeaderEpoch(0)) {
+        if is_new {
             let replaced = latest.filter(|latest| latest.start >= base_offset);
             if self.epochs.assign(leader_epoch, base_offset) {
                 applied.epoch = Some(NewEpoch { replaced });
@@ -64,9 +64,7 @@ impl LogState {
 
     /// Undoes the latest `apply`. Commits since then stay.
     pub fn take_back(&mut self, applied: Applied) {
-        if let Some(undo) = applied.producer
-            && !mutant!("TXN-43")
-        {
+        if let Some(undo) = applied.producer {
             self.producers.take_back(undo);
         }
         if let Some(NewEpoch { replaced }) = applied.epoch {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use types::{
     ErrorCode, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, SharedMap,
-    TimestampMs, knob, mutant, sometimes,
+    TimestampMs, knob, sometimes,
 };
 
 use crate::batch::{BatchMeta, Control, Marker, Origin};
@@ -193,8 +193,7 @@ impl ProducerState {
     /// Writes a snapshot. Unlike Kafka's, it has the transactions whose marker is not committed.
     /// Without them, the last stable offset would pass their records after a restart.
     pub fn rows(&self) -> impl Iterator<Item = ProducerRow> + Clone {
-        let ended = self.unreplicated.values().filter(|_| !mutant!("OWN-2e6f"));
-        let mut ended: Vec<_> = ended.copied().collect();
+        let mut ended: Vec<_> = self.unreplicated.values().copied().collect();
         ended.sort_unstable_by_key(|it| it.last_offset);
         let mut kept = ended.split_off(ended.len().saturating_sub(ENDED_ROWS_MAX));
         // The oldest row that stays also holds the last stable offset back for those that go.
@@ -284,11 +283,7 @@ impl ProducerState {
     #[must_use]
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let ongoing = self.ongoing.keys().next();
-        let unreplicated = self
-            .unreplicated
-            .keys()
-            .next()
-            .filter(|_| !mutant!("TXN-03"));
+        let unreplicated = self.unreplicated.keys().next();
         ongoing.into_iter().chain(unreplicated).min().copied()
     }
 
@@ -311,7 +306,7 @@ impl ProducerState {
         }
         let Some(entry) = self.producers.get(&batch.producer_id) else {
             let overtakes = origin == Origin::ClientFromZero && batch.base_sequence != Sequence(0);
-            if overtakes && !mutant!("OTT-overtake") {
+            if overtakes {
                 sometimes!(Uncommon: "a later batch of a new producer overtakes the first");
                 return Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
             }
@@ -336,7 +331,7 @@ impl ProducerState {
             Some(Control::EndTransaction {
                 coordinator_epoch, ..
             }) => {
-                if coordinator_epoch < entry.coordinator_epoch && !mutant!("TXN-old-coordinator") {
+                if coordinator_epoch < entry.coordinator_epoch {
                     sometimes!(Uncommon: "a marker comes from a replaced coordinator");
                     return Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED);
                 }
@@ -361,8 +356,7 @@ impl ProducerState {
     pub fn has_twin(&self, batch: &BatchMeta) -> bool {
         let is_comparable = batch.producer_id < ProducerId::UNIQUE_FROM
             && !batch.log_append_time
-            && !batch.transactional
-            && !mutant!("link-keeps-the-producer-ids");
+            && !batch.transactional;
         is_comparable
             && matches!(self.check(batch, Origin::Client), Ok(Verdict::Duplicate(it)) if it.timestamp != batch.max_timestamp)
     }
@@ -388,9 +382,6 @@ impl ProducerState {
         };
         entry.last_used = now;
         entry.last_timestamp = batch.max_timestamp;
-        if batch.control.is_some() && mutant!("TXN-29") {
-            entry.producer_epoch = batch.producer_epoch;
-        }
         entry.enter_epoch(batch.producer_epoch);
         match batch.control {
             Some(Control::EndTransaction {
@@ -424,12 +415,8 @@ impl ProducerState {
                         timestamp: batch.max_timestamp,
                     });
                 }
-                if batch.transactional
-                    && (entry.current_txn_first_offset.is_none() || mutant!("TXN-35"))
-                {
-                    if let Some(first) = entry.current_txn_first_offset.replace(base_offset) {
-                        self.ongoing.remove(&first);
-                    }
+                if batch.transactional && entry.current_txn_first_offset.is_none() {
+                    entry.current_txn_first_offset = Some(base_offset);
                     self.ongoing.insert(base_offset, batch.producer_id);
                     undo.began = Some(base_offset);
                 }
@@ -456,9 +443,7 @@ impl ProducerState {
     /// For a replay that skips deleted batches, which may have markers. All records of the open
     /// transactions so far are deleted, too. One that goes on begins again with its next batch.
     pub fn skip_deleted_batches(&mut self) {
-        if !mutant!("OWN-deleted-marker") {
-            self.drop_transactions_before(NextOffset(i64::MAX));
-        }
+        self.drop_transactions_before(NextOffset(i64::MAX));
     }
 
     /// Deleted batches before `end` may have had markers. So this drops the open transactions that have
@@ -509,7 +494,6 @@ impl ProducerState {
     /// Markers below the high watermark no longer limit the last stable offset.
     pub(crate) fn committed_upto(&mut self, high_watermark: NextOffset) {
         if !self.unreplicated.is_empty() {
-            let high_watermark = NextOffset(high_watermark.0 + i64::from(mutant!("TXN-02")));
             self.unreplicated
                 .retain(|txn| !txn.last_offset.is_before(high_watermark));
         }
@@ -609,10 +593,7 @@ impl ProducerState {
 
 /// Whether `next` is the sequence after `last`. 0 follows the largest.
 fn follows(last: Sequence, next: Sequence) -> bool {
-    if mutant!("TXN-21") {
-        return i64::from(next.0) == i64::from(last.0) + 1;
-    }
-    next == last.plus(1) || (next.0 > last.0 && mutant!("TXN-36"))
+    next == last.plus(1)
 }
 
 fn check_sequence(entry: &ProducerEntry, batch: &BatchMeta) -> Result<(), ErrorCode> {

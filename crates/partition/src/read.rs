@@ -85,21 +85,13 @@ impl Replica {
                 return Ok(Readable::Diverging(end));
             }
         }
-        let end = if types::mutant!("STO-19") {
-            self.high_watermark
-        } else {
-            self.log_end
-        };
+        let end = self.log_end;
         // A follower with an empty log gets the first batch, which can begin before the log start.
         let gets_first = isolation == Isolation::LogEnd
             && last_fetched_epoch.is_none()
-            && self.log_start.is_before(end)
-            && !types::mutant!("REP-41");
+            && self.log_start.is_before(end);
         if (from < self.log_start && !gets_first) || from > end.position() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-        }
-        if isolation == Isolation::LastStable && types::mutant!("TXN-01") {
-            return Ok(Readable::UpTo(self.high_watermark));
         }
         Ok(Readable::UpTo(self.end_for(isolation)))
     }
@@ -124,9 +116,6 @@ impl Replica {
     /// Like [`Replica::producers_for_restart`], for a follower that starts anew at `start`.
     #[must_use]
     pub fn producers_before(&self, start: Offset) -> Vec<ProducerRow> {
-        if types::mutant!("OWN-4bacd") {
-            return Vec::new();
-        }
         (self.log.producers).rows_before(start, DELETED_BATCHES_MAX)
     }
 
@@ -149,9 +138,7 @@ impl Replica {
     pub fn end_for(&self, isolation: Isolation) -> NextOffset {
         match isolation {
             Isolation::LogEnd => self.log_end,
-            Isolation::HighWatermark if types::mutant!("REP-37") => self.written_end,
             Isolation::HighWatermark => self.high_watermark,
-            Isolation::LastStable if types::mutant!("TXN-05") => self.high_watermark,
             Isolation::LastStable => self.last_stable_offset(),
         }
     }

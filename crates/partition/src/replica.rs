@@ -7,7 +7,7 @@
 
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
-    TopicPartition, mutant, sometimes,
+    TopicPartition, sometimes,
 };
 
 use crate::batch::BatchMeta;
@@ -132,9 +132,7 @@ impl Replica {
         // The epochs can be newer than the log, because they are stored before the first record of
         // an epoch.
         log.epochs.truncate_from_start(log_start);
-        if !mutant!("REP-30/b") {
-            log.epochs.truncate_from_end(log_end, log_end);
-        }
+        log.epochs.truncate_from_end(log_end);
         let high_watermark = high_watermark
             .unwrap_or(log_start.end_before())
             .clamp(log_start.end_before(), log_end);
@@ -200,9 +198,6 @@ impl Replica {
             } => self.append(now, token, &batch, acks, origin, expected, out),
             Input::AppendFailed { token, error } => {
                 self.append_failed(last_append, token, error, out);
-            }
-            Input::Written { fence, upto } if fence != self.fence && mutant!("OTT-f") => {
-                self.written(self.fence, upto, out)
             }
             Input::Written { fence, upto } => self.written(fence, upto, out),
             Input::Synced { fence, upto } => self.synced(fence, upto, out),
@@ -354,9 +349,6 @@ impl Replica {
             return;
         }
         self.written_end = self.written_end.max(upto);
-        if mutant!("STO-08") {
-            self.durable_end = self.written_end;
-        }
         self.answer_written(out);
         self.advance_high_watermark(out);
         self.follow_offsets(out);
@@ -368,11 +360,7 @@ impl Replica {
             return;
         }
         // Syncs can finish in another order than they started.
-        self.durable_end = if mutant!("STO-26") {
-            upto
-        } else {
-            self.durable_end.max(upto)
-        };
+        self.durable_end = self.durable_end.max(upto);
         self.written_end = self.written_end.max(upto);
         self.answer_written(out);
         self.advance_high_watermark(out);
@@ -380,7 +368,7 @@ impl Replica {
     }
 
     fn heeds(&self, fence: Fence) -> bool {
-        (fence == self.fence || mutant!("STO-25")) && !self.is_offline()
+        fence == self.fence && !self.is_offline()
     }
 
     fn claims_past_end(&mut self, claimed: NextOffset, out: &mut Vec<Effect>) -> bool {
@@ -431,12 +419,10 @@ impl Replica {
             if self.waiting.len() > 0);
         tracing::error!(event = "replica_offline",
             partition = ?self.config.partition, %reason, "the replica goes offline");
-        if !mutant!("STO-13") {
-            self.role = Role::Offline {
-                reason: reason.clone(),
-            };
-            self.in_sync = InSync::default();
-        }
+        self.role = Role::Offline {
+            reason: reason.clone(),
+        };
+        self.in_sync = InSync::default();
         self.waiting.refuse_all(ErrorCode::KAFKA_STORAGE_ERROR, out);
         out.push(Effect::WentOffline { reason });
     }
@@ -601,13 +587,12 @@ impl Replica {
             let latest = self.log.epochs.latest();
             assert!(
                 latest.is_some_and(|entry| entry.epoch == self.leader_epoch
-                    && entry.start.end_before() <= self.log_end)
-                    || mutant!("REP-07"),
+                    && entry.start.end_before() <= self.log_end),
                 "the newest epoch is the leader's: {self:?}"
             );
         } else {
             assert!(
-                self.waiting.len() == 0 || mutant!("STO-13"),
+                self.waiting.len() == 0,
                 "only a leader has waiting requests: {self:?}"
             );
         }

@@ -3,6 +3,6 @@
 
 mod script;
 
-mod mutants;
+mod promises;
 mod properties;
 mod transcripts;

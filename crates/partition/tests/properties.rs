@@ -329,7 +329,7 @@ impl World {
             other.last_stable_offset()
         );
         let mut epochs = self.replica.epochs().clone();
-        epochs.truncate_from_end(self.replica.log_end(), self.replica.log_end());
+        epochs.truncate_from_end(self.replica.log_end());
         assert_eq!(&epochs, other.epochs());
     }
 
@@ -575,7 +575,7 @@ proptest! {
         let cut = cut.min(len);
         let start = start.min(cut);
         written.truncate(cut as usize);
-        cache.truncate_from_end(NextOffset(cut), NextOffset(cut));
+        cache.truncate_from_end(NextOffset(cut));
         cache.truncate_from_start(Offset(start));
         for (offset, epoch) in written.iter().enumerate().skip(start as usize) {
             prop_assert_eq!(cache.epoch_at(Offset(offset as i64)), Some(LeaderEpoch(*epoch)));

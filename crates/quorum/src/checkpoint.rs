@@ -15,7 +15,7 @@ use records::{Batch, BatchBuilder, Batches, Codec, ControlRecord};
 use state_machine::{KeyValue, LogRecord, for_each_record};
 use storage::error::StorageError;
 use storage::files;
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob};
 
 use super::voters;
 
@@ -62,14 +62,7 @@ pub(crate) async fn write<E: Env>(
     last: TimestampMs,
 ) -> Result<Snapshot, StorageError> {
     let (end, epoch) = image.position();
-    let id = SnapshotId {
-        end: if mutant!("CON-29") {
-            end.position().plus(1).end_before()
-        } else {
-            end
-        },
-        epoch,
-    };
+    let id = SnapshotId { end, epoch };
     let snapshot = Snapshot {
         id,
         voters: voters.clone(),

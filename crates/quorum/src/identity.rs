@@ -112,7 +112,7 @@ impl Identity {
     ) {
         // A member founds no cluster. So the file must wait until the founding is committed.
         if applied
-            .wait_for(|image| image.position().0.0 > 0 || types::mutant!("OWN-276"))
+            .wait_for(|image| image.position().0.0 > 0)
             .await
             .is_err()
         {

@@ -79,7 +79,7 @@ use storage::log::Log;
 use storage::write::log_driver::{Done, RETRY_MS, next_job};
 use tokio::sync::Notify;
 use types::{
-    BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, knob, mutant,
+    BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, knob,
 };
 
 use self::checkpoint::Snapshot;
@@ -544,9 +544,7 @@ impl<E: Env> Quorum<E> {
             && let Some(reason) = &log.failure
         {
             match &log.store.driver {
-                Some(driver) if driver.is_to_be_reopened() && !mutant!("STO-40/b") => {
-                    self.drop_log()
-                }
+                Some(driver) if driver.is_to_be_reopened() => self.drop_log(),
                 Some(driver) if !driver.is_busy() => {
                     return Err(QuorumError::Failed(reason.clone()));
                 }
@@ -574,9 +572,9 @@ impl<E: Env> Quorum<E> {
             }
         }
         // A cut deletes all temporary files of the directory, so it must not overlap with storing a vote.
-        let may_cut = !self.is_storing || types::mutant!("OWN-854");
+        let may_cut = !self.is_storing;
         log.store.start(env, &self.logs, may_cut, jobs);
-        let is_cut_done = log.store.driver.is_some() || types::mutant!("OWN-854");
+        let is_cut_done = log.store.driver.is_some();
         let may_store = !self.is_storing && is_cut_done;
         let next_note = match replica.voters().latest().is_only(self.me) {
             true => None,

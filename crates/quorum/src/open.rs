@@ -326,7 +326,6 @@ impl<E: Env> Opened<E> {
             // Damage can hide the epoch of the snapshot. The records after it may be committed.
             if let Some(range) = log.faulty().first()
                 && next < log.log_end_offset()
-                && !types::mutant!("OWN-435")
             {
                 sometimes!(Uncommon: "damage hides the epoch of a metadata snapshot");
                 return Err(damaged(format!(
@@ -412,7 +411,7 @@ async fn renew(
     log_dir: &Path,
     fresh: Uuid,
 ) -> Result<(), StorageError> {
-    identity.was_member |= has_partitions(disk, log_dir).await? || types::mutant!("OWN-1a254");
+    identity.was_member |= has_partitions(disk, log_dir).await?;
     identity.renew(disk, fresh).await
 }
 

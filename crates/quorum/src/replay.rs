@@ -168,7 +168,7 @@ impl<E: Env> Replay<E> {
 
     /// Goes on with the image of a snapshot, if that is newer.
     pub fn skip_to(&mut self, image: Image, may_forget: bool) {
-        if image.position() > self.image.position() && !types::mutant!("CON-31") {
+        if image.position() > self.image.position() {
             if let Some(history) = &mut self.history
                 && (may_forget || is_recovery(&self.image, &image))
             {

@@ -10,7 +10,7 @@ use raft::{SnapshotId, VoterHistory};
 use records::BatchHeader;
 use storage::error::StorageError;
 use storage::log::Log;
-use types::{Mono, TimestampMs, mutant};
+use types::{Mono, TimestampMs};
 
 use super::checkpoint::{Snapshot, list, load, remove, write};
 use super::{Job, Jobs};
@@ -66,11 +66,6 @@ impl Snapshots {
                     // One that the disk refused may be sound.
                     let is_damaged = matches!(error, StorageError::Damaged { .. });
                     damaged.extend(is_damaged.then_some(id));
-                    if mutant!("STO-05/b") {
-                        image.advance(id.end, id.epoch);
-                        newest.id = id;
-                        break;
-                    }
                 }
             }
         }
@@ -111,7 +106,7 @@ impl Snapshots {
         if let Err(place) = self.kept.binary_search(&snapshot.id) {
             self.kept.insert(place, snapshot.id);
         }
-        if snapshot.id > self.newest.id || mutant!("CON-32") {
+        if snapshot.id > self.newest.id {
             self.newest = snapshot;
         }
     }
@@ -187,16 +182,13 @@ impl Snapshots {
     pub fn write_if_due<E: Env>(
         &mut self,
         env: &E,
-        log: &mut Log<E::Disk>,
+        log: &Log<E::Disk>,
         image: &Image,
         voters: &VoterHistory,
         jobs: &mut Jobs<E>,
     ) {
         if self.deadline().is_none_or(|at| env.clock().mono() < at) {
             return;
-        }
-        if mutant!("CON-28") {
-            log.delete_records_before(image.position().0.position());
         }
         (self.is_busy, self.bytes) = (true, 0);
         let (env, dir) = (env.clone(), log.dir().to_path_buf());

@@ -136,7 +136,7 @@ impl<E: Env> Quorum<E> {
         // Another leader may have sent these records meanwhile, and counts on later ones.
         let is_passed =
             id.end <= replica.high_watermark() || contains(replica.epochs(), replica.log_end(), id);
-        if (is_passed && !types::mutant!("CON-32"))
+        if is_passed
             || matches!(replica.role(), Role::Leader(_) | Role::Resigned)
             || id.epoch > replica.epoch()
         {

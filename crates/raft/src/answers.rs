@@ -1,6 +1,6 @@
 //! Answers requests of other replicas: votes, and announcements of leaders.
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use crate::election::Role;
 use crate::message::{Effect, Outcome, Refusal, Reply, Request};
@@ -116,30 +116,24 @@ impl QuorumReplica {
             sometimes!(Common: "a candidate asks in an old epoch");
             return Outcome::Refused(Refusal::FencedEpoch);
         }
-        if voter != self.config.me && !mutant!("CON-51/c") {
+        if voter != self.config.me {
             sometimes!(Uncommon: "a candidate asks a voter that has a new disk");
             return Outcome::Refused(Refusal::WrongVoter);
         }
         self.observe_epoch(now, epoch, BrokerId::NONE, out);
-        if mutant!("CON-26") && is_pre_vote {
-            self.observe_epoch(now, LeaderEpoch(epoch.0 + 1), BrokerId::NONE, out);
-        }
         // The candidate's log must be at least as complete as ours, because ours can contain
         // committed records (Raft §5.4.1).
-        let is_up_to_date =
-            candidate_end >= (self.last_epoch(), self.log_end) || mutant!("CON-07/b");
+        let is_up_to_date = candidate_end >= (self.last_epoch(), self.log_end);
         let epoch_of_vote = LeaderEpoch(epoch.0.saturating_add(is_pre_vote.into()));
         // An observer votes, too: it may not know yet that it is a voter.
         let granted = is_up_to_date
             && self.may_support(candidate.id, candidate_end, epoch_of_vote)
-            && (!mutant!("CON-19") || self.is_voter())
             && match self.role {
                 Role::Leader(_) | Role::Resigned => false,
                 Role::Follower { has_heard, .. } => is_pre_vote && !has_heard,
                 Role::Candidate(_) => is_pre_vote,
                 Role::Unattached | Role::Prospective { .. } => {
-                    let voted = self.election.voted.filter(|_| !mutant!("CON-06/b"));
-                    is_pre_vote || voted.is_none_or(|voted| voted == candidate)
+                    is_pre_vote || self.election.voted.is_none_or(|voted| voted == candidate)
                 }
             };
         sometimes!(Common: "a voter refuses a candidate with a shorter log" if !is_up_to_date);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use types::{BrokerId, LeaderEpoch, Mono, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, sometimes};
 
 use crate::election::{Ballot, Role};
 use crate::message::{Effect, Request, Timer};
@@ -20,7 +20,7 @@ impl QuorumReplica {
         }
         sometimes!(Uncommon: "a candidate's time runs out"
             if matches!(self.role, Role::Candidate(_)));
-        if self.may_lead() || mutant!("CON-20") {
+        if self.may_lead() {
             self.start_pre_vote(now, out);
         } else {
             sometimes!(Common: "an observer loses its leader");
@@ -60,11 +60,6 @@ impl QuorumReplica {
         let Some(next) = epoch.checked_add(1) else {
             return self.resign(Some("there are no epochs left".to_string()), out);
         };
-        let next = if mutant!("CON-06") {
-            epoch.max(1)
-        } else {
-            next
-        };
         sometimes!(Rare: "a voter stands for election before its addition is durable"
             if !self.voters.as_of(self.durable_end).contains(self.config.me));
         self.enter_epoch(LeaderEpoch(next), Some(self.config.me), out);
@@ -72,9 +67,6 @@ impl QuorumReplica {
         if !self.voters.latest().is_only(self.config.me) {
             self.set_election_timer(now, out);
             self.request_votes(out);
-        }
-        if mutant!("CON-51") {
-            self.count_own_vote(now, out);
         }
     }
 
@@ -145,10 +137,7 @@ impl QuorumReplica {
     }
 
     fn count_votes(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let voters = match mutant!("CON-17") {
-            true => self.voters.as_of(self.high_watermark),
-            false => self.voters.latest(),
-        };
+        let voters = self.voters.latest();
         let (Role::Prospective { ballot, .. } | Role::Candidate(ballot)) = &self.role else {
             return;
         };

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use crate::election::Role;
 use crate::message::{Effect, Request, Timer};
@@ -136,7 +136,7 @@ impl QuorumReplica {
             *id == candidate || (it.log_end <= log_end && it.first_epoch < epoch)
         };
         let is_patient = comparison.waits == 0 && self.misses_a_voter();
-        (!is_patient && comparison.shown.iter().all(allows)) || mutant!("CON-old-voter-votes")
+        !is_patient && comparison.shown.iter().all(allows)
     }
 
     /// An election needs this replica. If none succeeds in time, the replica asks for less.

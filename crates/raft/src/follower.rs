@@ -3,7 +3,7 @@
 //! There is one fetch at a time. It starts at the end of the log, and only when the whole log is
 //! durable, because the leader takes this offset for the match index of the replica (Raft).
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use crate::election::Role;
 use crate::message::{Batch, Effect, Fence, Outcome, Refusal, Reply, Request, SnapshotId, Timer};
@@ -20,9 +20,7 @@ impl QuorumReplica {
             Role::Prospective { lost, .. } => Some(lost).filter(|lost| *lost != BrokerId::NONE),
             Role::Unattached | Role::Candidate(_) => None,
         };
-        let all_is_durable = self.durable_end == self.log_end
-            || mutant!("CON-39")
-            || (self.last_epoch() < self.epoch() && mutant!("CON-12"));
+        let all_is_durable = self.durable_end == self.log_end;
         if self.asked.is_some() || !all_is_durable {
             return;
         }
@@ -61,7 +59,7 @@ impl QuorumReplica {
             && !is_leaders_own
             && matches!(self.role, Role::Prospective { lost, .. } if lost == leader);
         sometimes!(Common: "a voter hears of the leader that it has given up" if is_old_news);
-        let is_awaited = self.asked.as_ref() == Some(&request) || mutant!("CON-40");
+        let is_awaited = self.asked.as_ref() == Some(&request);
         if is_awaited {
             self.asked = None;
         }
@@ -85,12 +83,7 @@ impl QuorumReplica {
                 }
             }
             Request::EndEpoch { .. } => {}
-            Request::Fetch {
-                from, last_epoch, ..
-            } => {
-                if mutant!("CON-45") && !is_awaited && is_leaders_own {
-                    self.truncate(last_epoch, from, out);
-                }
+            Request::Fetch { .. } => {
                 // Ignore answers to fetches that were sent in another role or at another end of the
                 // log.
                 if is_awaited && self.asked.is_none() {
@@ -213,11 +206,11 @@ impl QuorumReplica {
         sometimes!(Uncommon: "a truncation takes back a change of voters"
             if self.voters.latest_offset() >= Some(to.position()));
         sometimes!(Common: "the metadata log is truncated");
-        // Ignore disk operations that were started before. They concern removed records (CON-12).
+        // Ignore disk operations that were started before. They concern removed records.
         self.fence = Fence(self.fence.0 + 1);
         self.log_end = to;
         self.durable_end = self.durable_end.min(to);
-        self.epochs.truncate_from_end(to, to);
+        self.epochs.truncate_from_end(to);
         self.voters.truncate_from_end(to);
         out.push(Effect::Truncate {
             to,
@@ -242,7 +235,7 @@ impl QuorumReplica {
         voters: VoterSet,
         out: &mut Vec<Effect>,
     ) {
-        if snapshot.end <= self.high_watermark && !mutant!("CON-32") {
+        if snapshot.end <= self.high_watermark {
             sometimes!(Rare: "a fetched snapshot has nothing new");
             // The log has already passed this snapshot.
             return self.fetch(out);

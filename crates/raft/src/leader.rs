@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use crate::election::{Leadership, Role};
 use crate::follower::check_epoch;
@@ -56,10 +56,6 @@ impl QuorumReplica {
             fence: self.fence,
         });
         self.log_end = self.log_end.position().next();
-        if mutant!("REP-39") {
-            let start = epoch_start.position();
-            out.push(Effect::BecameLeader { epoch, start });
-        }
         self.request_sync(out);
         self.announce(out);
         self.set_quorum_timer(now, out);
@@ -106,7 +102,7 @@ impl QuorumReplica {
                 leader: self.leader_id(),
                 epoch: current,
             })
-        } else if epoch != current && !mutant!("CON-08") {
+        } else if epoch != current {
             Some(Rejection::WrongEpoch { current })
         } else {
             (records == 0).then_some(Rejection::Empty)
@@ -124,10 +120,6 @@ impl QuorumReplica {
         });
         self.log_end = NextOffset(self.log_end.0 + i64::from(records));
         self.request_sync(out);
-        if mutant!("STO-35") {
-            self.durable_end = self.log_end;
-            self.advance_high_watermark(Mono(0), out);
-        }
         self.wake_parked(out);
     }
 
@@ -159,7 +151,7 @@ impl QuorumReplica {
         }
         let last_change = self.voters.latest_offset();
         let is_committed = last_change.is_none_or(|at| at.is_before(self.high_watermark));
-        if !is_committed && !mutant!("CON-18") {
+        if !is_committed {
             sometimes!(Common: "a change of voters comes during another");
             return Err(ChangeRefusal::ChangeUnderWay);
         }
@@ -215,11 +207,10 @@ impl QuorumReplica {
         // A candidate can become an observer before any voter has heard of its epoch. It can never
         // follow a leader of an earlier epoch, and it sends only fetches. A voter that was alone
         // for its whole epoch keeps it: the fetch is from another quorum with the same cluster id.
-        let has_shrunk = matches!(&self.role, Role::Leader(it) if it.has_removed)
-            && !mutant!("CON-shrunk-to-one");
+        let has_shrunk = matches!(&self.role, Role::Leader(it) if it.has_removed);
         let is_alone = self.voters.latest().is_only(self.config.me) && !has_shrunk;
         let is_unheard_epoch = last_epoch <= self.epoch() && self.epoch() < epoch;
-        if self.is_leader() && !is_alone && is_unheard_epoch && !mutant!("OWN-f83c0") {
+        if self.is_leader() && !is_alone && is_unheard_epoch {
             sometimes!(Rare: "a quorum leader learns of a later epoch from a fetch");
             self.observe_epoch(now, epoch, BrokerId::NONE, out);
         }
@@ -238,9 +229,7 @@ impl QuorumReplica {
         if is_voter && leadership.heard.insert(replica) {
             self.count_fetching_voter(now, out);
         }
-        if let Some(outcome) = self.log_difference(from, last_epoch)
-            && !mutant!("CON-44")
-        {
+        if let Some(outcome) = self.log_difference(from, last_epoch) {
             return self.answer_request(token, outcome, out);
         }
         let Role::Leader(leadership) = &mut self.role else {
@@ -280,7 +269,7 @@ impl QuorumReplica {
             sometimes!(Common: "a replica of the quorum needs a snapshot" if end > NextOffset(0));
             return (end > NextOffset(0)).then_some(Outcome::Snapshot(self.snapshot));
         }
-        if from == end || mutant!("CON-46") {
+        if from == end {
             return None;
         }
         match ours {
@@ -344,24 +333,13 @@ impl QuorumReplica {
         leadership.held.insert(me, own_end);
         let held = &leadership.held;
         let voters = self.voters.latest();
-        let counts_itself = mutant!("CON-03") && !voters.contains(me);
-        let seat = voters.iter().next().filter(|_| counts_itself);
-        let end_of = |voter| {
-            held.get(&if seat == Some(voter) { me } else { voter })
-                .copied()
-        };
+        let end_of = |voter| held.get(&voter).copied();
         let Some(committed) = voters.held_by_majority(end_of) else {
             return;
         };
         let epoch_start = leadership.epoch_start;
-        let own_epoch = if mutant!("CON-07") {
-            true
-        } else if mutant!("CON-02") {
-            committed >= epoch_start
-        } else {
-            committed > epoch_start
-        };
-        let news = committed > self.high_watermark || mutant!("CON-27");
+        let own_epoch = committed > epoch_start;
+        let news = committed > self.high_watermark;
         if !own_epoch || !news {
             sometimes!(Common: "only records of older epochs are on a majority" if news);
             return;
@@ -415,7 +393,7 @@ impl QuorumReplica {
     /// A leader without contact to a majority must stop answering clients.
     pub(crate) fn check_quorum(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let only_me = self.voters.latest().is_only(self.config.me);
-        if matches!(self.role, Role::Leader(_)) && !only_me && !mutant!("CON-37") {
+        if matches!(self.role, Role::Leader(_)) && !only_me {
             sometimes!(Common: "a quorum leader hears no majority and steps down");
             self.step_down(out);
             self.wait_for_leader(now, out);

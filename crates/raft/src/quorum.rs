@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use partition::EpochCache;
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, sometimes};
 
 use crate::comparison::Comparison;
 use crate::election::{ElectionState, Leadership, Role};
@@ -209,7 +209,7 @@ impl QuorumReplica {
     /// Sends a message when epoch and vote are durable. Otherwise a replica could vote, lose power,
     /// forget its vote, and vote again in the same epoch.
     pub(crate) fn send_when_vote_durable(&mut self, effect: Effect, out: &mut Vec<Effect>) {
-        if self.is_vote_durable() || mutant!("CON-51/b") {
+        if self.is_vote_durable() {
             out.push(effect);
         } else {
             sometimes!(Common: "a message of the quorum waits for a durable vote");
@@ -305,7 +305,7 @@ impl QuorumReplica {
         upto: NextOffset,
         out: &mut Vec<Effect>,
     ) {
-        if (fence != self.fence && !mutant!("CON-12")) || self.role == Role::Resigned {
+        if fence != self.fence || self.role == Role::Resigned {
             sometimes!(Rare: "a sync of the quorum is from before a cut"
                 if fence != self.fence);
             return;
@@ -317,11 +317,7 @@ impl QuorumReplica {
             );
             return self.resign(Some(reason), out);
         }
-        self.durable_end = if mutant!("CON-27") {
-            upto
-        } else {
-            self.durable_end.max(upto)
-        };
+        self.durable_end = self.durable_end.max(upto);
         self.advance_high_watermark(now, out);
         self.fetch(out);
     }
@@ -430,17 +426,10 @@ impl QuorumReplica {
     pub(crate) fn may_lead(&self) -> bool {
         // A restart forgets the high watermark. But every change before the last one is committed.
         let last_change = self.voters.latest_offset().map(Offset::end_before);
-        if mutant!("OWN-24e") {
-            return self.is_voter()
-                || self
-                    .voters
-                    .as_of(self.high_watermark)
-                    .contains(self.config.me);
-        }
         let committed = self
             .voters
             .as_of(self.high_watermark.max(last_change.unwrap_or_default()));
-        self.is_voter() || (committed.contains(self.config.me) && !mutant!("CON-47"))
+        self.is_voter() || committed.contains(self.config.me)
     }
 
     #[must_use]
@@ -553,15 +542,11 @@ impl QuorumReplica {
                     "a leader has written: {self:?}"
                 );
                 assert!(
-                    self.election.voted == Some(self.config.me)
-                        && (self.is_vote_durable() || mutant!("CON-51")),
+                    self.election.voted == Some(self.config.me) && self.is_vote_durable(),
                     "the vote is durable: {self:?}"
                 );
                 assert!(
-                    !leadership.is_confirmed
-                        || self.high_watermark > leadership.epoch_start
-                        || mutant!("CON-02")
-                        || mutant!("CON-07"),
+                    !leadership.is_confirmed || self.high_watermark > leadership.epoch_start,
                     "confirmed by its own record: {self:?}"
                 );
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{BrokerId, NextOffset, Offset, Uuid, mutant};
+use types::{BrokerId, NextOffset, Offset, Uuid};
 
 /// A replica of the metadata log: a node and its directory. A node that has lost its directory is
 /// another replica (KIP-853).
@@ -80,9 +80,7 @@ impl VoterSet {
     /// Whether a majority of the voters is in `replicas`.
     #[must_use]
     pub fn is_majority(&self, replicas: &BTreeSet<ReplicaKey>) -> bool {
-        let votes = replicas
-            .iter()
-            .filter(|replica| self.contains(**replica) || mutant!("CON-15"));
+        let votes = replicas.iter().filter(|replica| self.contains(**replica));
         votes.count() >= self.majority()
     }
 
@@ -157,7 +155,7 @@ impl VoterHistory {
     /// The voters at this end of the log, for a snapshot.
     #[must_use]
     pub fn as_of(&self, end: NextOffset) -> &VoterSet {
-        let before = |entry: &&(Offset, VoterSet)| entry.0.is_before(end) || mutant!("CON-16");
+        let before = |entry: &&(Offset, VoterSet)| entry.0.is_before(end);
         self.sets
             .iter()
             .rev()
@@ -175,9 +173,7 @@ impl VoterHistory {
     }
 
     pub(crate) fn truncate_from_end(&mut self, end: NextOffset) {
-        if !mutant!("CON-52/b") {
-            self.sets.retain(|(offset, _)| offset.is_before(end));
-        }
+        self.sets.retain(|(offset, _)| offset.is_before(end));
     }
 
     /// Removes sets below `start`, the new start of the log.

@@ -4,6 +4,7 @@
 mod cluster;
 mod script;
 
-mod mutants;
+#[cfg(planted)]
+mod planted;
 mod quorum;
 mod transcripts;

@@ -5,7 +5,7 @@
 //! depend on them.
 
 use bytes::Bytes;
-use types::{Offset, TimestampMs, mutant};
+use types::{Offset, TimestampMs};
 
 use crate::builder::{finish, write_view};
 use crate::compression::Codec;
@@ -48,7 +48,7 @@ pub fn retain_records(
     delete_horizon: Option<TimestampMs>,
     keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
 ) -> Result<Filtered, BatchError> {
-    let has_horizon = records.header().attributes.has_delete_horizon() && !mutant!("CMP-05");
+    let has_horizon = records.header().attributes.has_delete_horizon();
     retain_with_horizon(records, delete_horizon.filter(|_| !has_horizon), keep)
 }
 

@@ -13,9 +13,7 @@
 //! Invariants after [`BatchHeader::parse`]:
 //! `total_size >= 61`, `0 <= base_offset <= last_offset < i64::MAX`, `records_count >= 0`.
 
-use types::{
-    LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant,
-};
+use types::{LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use crate::compression::{Codec, CompressionError};
 
@@ -292,9 +290,6 @@ impl BatchHeader {
     pub fn last_sequence(&self) -> Sequence {
         if self.base_sequence.0 < 0 {
             return Sequence::NONE;
-        }
-        if mutant!("TXN-21/b") {
-            return Sequence(self.base_sequence.0.wrapping_add(self.last_offset_delta));
         }
         self.base_sequence.plus(self.last_offset_delta)
     }

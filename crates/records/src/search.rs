@@ -1,6 +1,6 @@
 //! Finds records of a batch by their timestamps, for ListOffsets.
 
-use types::{NextOffset, Offset, TimestampMs, mutant};
+use types::{NextOffset, Offset, TimestampMs};
 
 use crate::iter::Batch;
 use crate::layout::BatchError;
@@ -26,12 +26,7 @@ pub fn first_at_or_after(
         return Ok(None);
     }
     find(batch, max_decompressed_bytes, |found| {
-        let late = if mutant!("WIR-10/b") {
-            found.timestamp > timestamp
-        } else {
-            found.timestamp >= timestamp
-        };
-        late && found.offset >= from
+        found.timestamp >= timestamp && found.offset >= from
     })
 }
 

@@ -4,7 +4,7 @@ mod common;
 
 mod golden;
 mod hostile;
-mod mutants;
 mod pointers;
+mod promises;
 mod properties;
 mod verdicts;

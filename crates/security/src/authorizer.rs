@@ -10,8 +10,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-use types::mutant;
-
 use crate::Principal;
 use crate::acl::{Acl, Operation, Pattern, Permission, WILDCARD};
 
@@ -99,9 +97,6 @@ impl Authorizer {
                     return Verdict::Rule(acl);
                 }
                 allowing = allowing.or(Some(acl));
-                if mutant!("SEC-a") {
-                    break;
-                }
             }
         }
         match allowing {

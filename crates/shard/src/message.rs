@@ -392,10 +392,7 @@ impl<D: env::Disk> FetchAnswer<D> {
     /// The same without the producers. They come with each empty answer, so they must neither end
     /// a wait nor keep a throttle closed.
     pub fn record_bytes(&self) -> usize {
-        match types::mutant!("OWN-8e35d6") {
-            true => self.size_hint(),
-            false => self.plan.as_ref().map_or(0, |it| it.size_hint()),
-        }
+        self.plan.as_ref().map_or(0, |it| it.size_hint())
     }
 
     /// The producers as the field `ottla_producers` of a response has them.
@@ -423,7 +420,7 @@ impl<D: env::Disk> FetchAnswer<D> {
 
     /// Only records use up the right to a first batch. Producers alone would starve a larger batch.
     pub fn has_records(&self) -> bool {
-        self.record_bytes() > 0 || (!self.producers.is_empty() && types::mutant!("OWN-815412c"))
+        self.record_bytes() > 0
     }
 
     /// What counts for the `min_bytes` of the fetch. As in Kafka, a partition that has more than its

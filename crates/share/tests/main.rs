@@ -4,5 +4,5 @@ mod queue;
 
 mod coordinator;
 mod losses;
-mod mutants;
 mod partition;
+mod promises;

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use types::{Mono, mutant, sometimes};
+use types::{Mono, sometimes};
 
 /// A timer that is later than this shows that the core could not run.
 const LATE: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ impl Grace {
     pub fn awake(&mut self, now: Mono, deadline: impl FnOnce() -> Option<Mono>) -> Option<Mono> {
         let away = now.since(std::mem::replace(&mut self.awake_at, now));
         let wake_at = self.wake_at.take();
-        if away < LATE || mutant!("OWN-paused") {
+        if away < LATE {
             return None;
         }
         let deadline = deadline()?;

@@ -24,8 +24,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use records::TransactionResult;
 use types::{
-    LeaderEpoch, LogPosition, LookupMap, Mono, NextOffset, Now, Offset, ProducerId, mutant,
-    sometimes,
+    LeaderEpoch, LogPosition, LookupMap, Mono, NextOffset, Now, Offset, ProducerId, sometimes,
 };
 
 use crate::batch::{Entry, batch_of, for_each_entry};
@@ -234,12 +233,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
         let Standing {
             leads, position, ..
         } = host.standing();
-        if !leads && (mutant!("GRP-04") || mutant!("GRP-18")) && self.has_groups() {
-            return;
-        }
-        if (!leads && !mutant!("GRP-18"))
-            || (position.leader_epoch != self.epoch && !mutant!("GRP-04"))
-        {
+        if !leads || position.leader_epoch != self.epoch {
             sometimes!(Uncommon: "a coordinator is dropped while orders wait"
                 if !self.orders.is_empty());
             sometimes!(Common: "a coordinator is dropped while answers wait"
@@ -295,9 +289,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     /// The host has appended a marker. Call this before the next request. A core that is still
     /// loading finds the marker in the log.
     pub fn marker_appended(&mut self, producer_id: ProducerId, committed: bool) {
-        if let Phase::Active(active) = &mut self.phase
-            && !mutant!("TXN-27")
-        {
+        if let Phase::Active(active) = &mut self.phase {
             active.0.end_transaction(producer_id, committed);
         }
     }
@@ -347,7 +339,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             };
             let mut batches = (decision.records).chunks(M::batch_records_max(&decision.records));
             let checked = match &self.phase {
-                Phase::Active(active) if !mutant!("TXN-16") => active.0.check(&decision.records),
+                Phase::Active(active) => active.0.check(&decision.records),
                 _ => Ok(()),
             };
             if let Err(reason) = &checked {
@@ -357,11 +349,6 @@ impl<M: StateMachine, W> Runtime<M, W> {
             let appended = checked
                 .map_err(|_| Refused)
                 .and_then(|()| batches.try_fold(end, append));
-            let appended = if mutant!("OTT-g") {
-                appended.or(Ok(end))
-            } else {
-                appended
-            };
             match (appended, &mut self.phase) {
                 (Ok(appended), Phase::Active(active)) => {
                     end = appended;
@@ -372,7 +359,6 @@ impl<M: StateMachine, W> Runtime<M, W> {
                         }
                     }
                 }
-                (Ok(_), Phase::Loading { .. }) if mutant!("GRP-03") => return,
                 _ => {
                     sometimes!(Uncommon: "the log refuses the records of a coordinator");
                     tracing::warn!(event = "decision_refused",
@@ -391,19 +377,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 decision: &decision,
             });
         }
-        if decision.records.is_empty() && mutant!("GRP-21") {
-            for (ticket, response) in decision.replies.drain(..) {
-                (self.parked).push_front((NextOffset(0), now.mono, ticket, response));
-            }
-        }
         for (ticket, response) in decision.replies {
             self.parked.push_back((end, now.mono, ticket, response));
         }
-        let end = if mutant!("TXN-early-marker") {
-            NextOffset(0)
-        } else {
-            end
-        };
         self.orders
             .extend(decision.orders.into_iter().map(|order| (end, order)));
         self.answer_committed(host);
@@ -437,9 +413,6 @@ impl<M: StateMachine, W> Runtime<M, W> {
             Phase::Loading { core, at } if at.is_before(end) => {
                 self.phase = Phase::Loading { core, at };
                 host.read(self.loads, at);
-                if mutant!("GRP-03") && self.has_groups() {
-                    self.tick_while_loading(now, host);
-                }
             }
             Phase::Loading { core, .. } => self.activate(now, *core, host),
             other => self.phase = other,
@@ -476,12 +449,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 Ok(())
             };
             let last = for_each_entry(batches, *at, replay).map_err(|error| error.to_string())?;
-            let next = last.map(|last| {
-                if last.records_count <= last.last_offset_delta && mutant!("GRP-26") {
-                    return last.base_offset;
-                }
-                last.next_offset().position()
-            });
+            let next = last.map(|last| last.next_offset().position());
             // A load that does not advance would keep its shard busy for ever.
             next.filter(|next| *next > *at)
                 .ok_or_else(|| format!("nothing can be read at offset {at}"))
@@ -489,7 +457,6 @@ impl<M: StateMachine, W> Runtime<M, W> {
         sometimes!(Uncommon: "a coordinator cannot read its log" if replayed.is_err());
         match replayed {
             Ok(next) => *at = next,
-            Err(_) if mutant!("GRP-08") => *at = Offset(i64::MAX),
             Err(reason) => return self.rest(now, &reason),
         }
         self.read_on(now, host);
@@ -527,24 +494,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     fn drop_core(&mut self, phase: Phase<M>) {
         self.phase = phase;
         self.orders.clear();
-        if mutant!("OTT-e") {
-            return;
-        }
         self.parked.clear();
         self.waiting = LookupMap::new();
-    }
-
-    /// Only for planted bugs of the group coordinator. Other cores would fail first, in other ways.
-    fn has_groups(&self) -> bool {
-        self.name.starts_with("__consumer_offsets")
-    }
-
-    /// Only for a planted bug.
-    fn tick_while_loading(&mut self, now: Now, host: &mut impl Host<M, Waiter = W>) {
-        if let Phase::Loading { core, .. } = &self.phase {
-            let mut decision = Decision::default();
-            core.tick(&mut M::Soft::default(), now, &mut decision);
-            self.write(now, decision, host);
-        }
     }
 }

@@ -2,5 +2,5 @@
 
 mod common;
 
-mod mutants;
+mod promises;
 mod runtime;

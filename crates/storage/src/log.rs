@@ -15,7 +15,7 @@ use env::{Disk, Wall};
 use partition::{AbortedTransaction, EpochCache, LogState};
 use records::BatchHeader;
 use records::layout::{self, HEADER_SIZE};
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dirs::directory::Directory;
@@ -270,7 +270,7 @@ impl<D: Disk> Log<D> {
         // one that is larger than `segment.bytes` gets a segment of its own.
         self.check_append(batch.len())?;
         let (expected, got) = (self.log_end_offset(), base_offset);
-        if got != expected.position() && !mutant!("STO-20") {
+        if got != expected.position() {
             return Err(AppendError::OutOfOrder { expected, got });
         }
         let placed = BatchHeader {
@@ -309,7 +309,7 @@ impl<D: Disk> Log<D> {
             self.segments.skip_to(end, got.0, builder, now);
             self.tail.roll(self.segment_start(got.0));
         }
-        if got > end.offset.position() && !mutant!("STO-27/b") {
+        if got > end.offset.position() {
             self.allow_gap(end.segment, got.end_before());
         }
         Ok(self.push(batch, header, aborted, now))
@@ -349,17 +349,13 @@ impl<D: Disk> Log<D> {
     fn check_append(&mut self, size: usize) -> Result<(), AppendError> {
         match self.health {
             Health::Online => {}
-            Health::Offline if mutant!("STO-13") => {}
             Health::Offline => return Err(AppendError::Offline),
             Health::Full => {
                 self.schedule.look_for_room();
                 return Err(AppendError::Full);
             }
         }
-        let max = match size > self.config.segment_bytes as usize && mutant!("OWN-1afff") {
-            true => self.config.segment_bytes as usize,
-            false => i32::MAX as usize,
-        };
+        let max = i32::MAX as usize;
         if size > max {
             return Err(AppendError::TooLarge { size, max });
         }

@@ -10,7 +10,6 @@ use client::{Cluster, Error, Offset, OffsetSpec, Str, TimestampMs, TopicPartitio
 use env::Env;
 use topology::Plan;
 use topology::runtime::InputOffset;
-use types::mutant;
 
 use crate::lookup;
 use crate::topics::{self, Sizes};
@@ -102,7 +101,6 @@ impl Progress {
         for (index, feed) in plan.feeds().iter().enumerate() {
             if feed.inputs.iter().any(|topic| it.at.topic == *topic)
                 && let Some(due) = it.due(&feed.topic)
-                && !mutant!("streams-time-passes-a-kept-result")
             {
                 self.limits
                     .insert((index, it.at.partition), TimestampMs(due.0 - 1));
@@ -181,6 +179,5 @@ impl Progress {
     fn has_read(&self, at: &TopicPartition, earlier: &Progress) -> bool {
         let reached = self.committed.get(at).map_or(Offset(0), |it| it.offset);
         earlier.ends.get(at).is_none_or(|end| reached >= *end)
-            || mutant!("streams-time-passes-a-lagging-task")
     }
 }

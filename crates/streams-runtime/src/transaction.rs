@@ -10,7 +10,6 @@ use client::{
 use env::Env;
 use futures_util::future::try_join;
 use topology::runtime::StoreId;
-use types::mutant;
 
 use crate::error::is_temporary;
 
@@ -46,13 +45,9 @@ pub(crate) type Positions = Vec<((StoreId, i32), Offset)>;
 pub(crate) async fn commit<E: Env>(
     mut producer: TransactionalProducer<E>,
     contents: Contents,
-    application: String,
     member: Committer,
 ) -> Result<(TransactionalProducer<E>, Positions), Error> {
-    let member = match mutant!("streams-commit-names-no-member") {
-        true => GroupMetadata::standalone(application),
-        false => member.metadata(),
-    };
+    let member = member.metadata();
     let largest = contents.largest_record();
     let error = match write(&mut producer, contents, &member).await {
         Ok(positions) => return Ok((producer, positions)),

@@ -11,7 +11,7 @@ use metadata::Image;
 use metadata::bucket::{IndexRef, ObjectId};
 use records::crc32c;
 use records::pointer::Location;
-use types::{TopicPartition, knob, mutant};
+use types::{TopicPartition, knob};
 
 use crate::format::{BlockEntry, Extent, snapshot};
 use crate::hedge::Hedged;
@@ -216,9 +216,6 @@ impl Bucket {
     /// # Errors
     /// As for [`Bucket::read`].
     pub async fn read_back(&self, part: Part) -> Result<(), TierError> {
-        if mutant!("OBJ-trusts-acknowledgements") {
-            return Ok(());
-        }
         self.judge_read_back(part.key.id.space, self.read(part, Some).await)
     }
 

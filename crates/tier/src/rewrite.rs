@@ -11,7 +11,7 @@ use records::filter::emptied;
 use records::{Batch, BatchHeader, Batches};
 use storage::compaction::{Decision, Filter, Piece};
 use storage::index::TxnEntry;
-use types::{Offset, knob, mutant};
+use types::{Offset, knob};
 
 use crate::format::{Block, Chunk, ChunkBuilder, Extent, Footer};
 
@@ -170,7 +170,6 @@ impl Draft {
             has_records && it.producer_id == producer && it.first_offset <= header.last_offset().0
         });
         self.removed = None;
-        let aborted = aborted.filter(|_| !mutant!("OBJ-merge-forgets-aborts"));
         self.markers
             .extend(aborted.map(|it| (it.last_offset, it.producer_id)));
         self.builder.add(&[batch], aborted.as_slice())

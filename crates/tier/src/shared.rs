@@ -14,7 +14,7 @@ use metadata::bucket::ObjectId;
 use records::layout::set_base_offset;
 use records::pointer::{Location, Pointer};
 use records::{Batch, Batches, Validated, crc32c};
-use types::{Offset, TopicPartition, knob, mutant, sometimes};
+use types::{Offset, TopicPartition, knob, sometimes};
 
 use crate::format::Block;
 use crate::format::trailer::Trailer;
@@ -140,11 +140,7 @@ impl Cache {
         for batch in Batches::new(logged.clone()).map_while(Result::ok) {
             let pointer = Pointer::decode(batch.bytes());
             let size = pointer.map_or(*batch.header(), |it| it.header).total_size();
-            let counted = match mutant!("DLS-limits-count-pointers") {
-                true => position + batch.bytes().len(),
-                false => out.bytes + size,
-            };
-            if counted > bytes_max && !(min_one && out.bytes == 0) {
+            if out.bytes + size > bytes_max && !(min_one && out.bytes == 0) {
                 out.end = End::Limit;
                 break;
             }

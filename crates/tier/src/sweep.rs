@@ -21,7 +21,7 @@ use flow::wait::pause;
 use metadata::Image;
 use metadata::bucket::{ObjectId, Spaces};
 use metadata::custody::Doubt;
-use types::{Mono, TopicPartition, mutant, sometimes};
+use types::{Mono, TopicPartition, sometimes};
 
 use crate::inventory::Inventory;
 use crate::keeper::{Clearance, Keeper};
@@ -176,7 +176,6 @@ impl<E: Env> Sweep<'_, E> {
             inventories: BTreeMap::new(),
             error: None,
         });
-        let first = usize::from(mutant!("OBJ-ignores-snapshots"));
         let adopted = spaces.earlier.iter().filter(|_| adopts);
         for space in std::iter::once(&spaces.own).chain(adopted) {
             let (folder, mut cursor) = (key::folder_of(*space), Some(None));
@@ -187,19 +186,19 @@ impl<E: Env> Sweep<'_, E> {
                     let is_garbage = match Key::parse(&object.key) {
                         Some(Key::Object(_) | Key::Shared(_)) if self.clearance.has_heir => false,
                         Some(Key::Object(key)) => {
-                            judges[first].is_garbage(key).await && judges[1].is_garbage(key).await
+                            judges[0].is_garbage(key).await && judges[1].is_garbage(key).await
                         }
                         Some(Key::Shared(id)) => judges.iter().all(|it| it.is_shared_garbage(id)),
                         Some(Key::Snapshot(_) | Key::Copy(_)) => is_adopted,
                         Some(Key::Offsets(key)) => is_adopted || key.valid_from.0 < offsets_from,
                         // Its owner reads the marker instead.
                         Some(Key::Heartbeat(key)) => is_adopted && key.via == key.space,
-                        None => mutant!("OBJ-sweeps-foreign-keys"),
+                        None => false,
                     };
                     garbage.extend(is_garbage.then_some(object.key));
                 }
                 sometimes!(Uncommon: "a sweep deletes objects" if !garbage.is_empty());
-                if !mutant!("OBJ-keeps-garbage") && !self.delete(&garbage).await? {
+                if !self.delete(&garbage).await? {
                     return Ok(());
                 }
             }

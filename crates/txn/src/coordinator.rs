@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use state_machine::{Decision, StateMachine, Ticket};
-use types::{Mono, Now, ProducerEpoch, TimestampMs, knob, mutant, sometimes};
+use types::{Mono, Now, ProducerEpoch, TimestampMs, knob, sometimes};
 
 use crate::draft::Draft;
 use crate::footprint::bytes_of;
@@ -125,9 +125,6 @@ impl TransactionCoordinator {
 
 /// When a new coordinator aborts an open transaction.
 fn inherited_deadline(txn: &Transaction, now: Now) -> Mono {
-    if mutant!("TXN-early-timeout") {
-        return now.mono;
-    }
     // The clock of the last leader may have been ahead.
     let used_ms = now.wall.0.saturating_sub(txn.started.0).max(0);
     let timeout_ms = i64::from(txn.timeout_ms);
@@ -200,11 +197,11 @@ impl StateMachine for TransactionCoordinator {
     fn activate(&self, soft: &mut Soft, now: Now, out: &mut Out) {
         soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
         for (id, txn) in &self.transactions {
-            if txn.state == State::Ongoing && !mutant!("TXN-38") {
+            if txn.state == State::Ongoing {
                 sometimes!(Common: "a new coordinator finds an open transaction");
                 soft.timers
                     .set(Timer::Timeout, id, inherited_deadline(txn, now));
-            } else if txn.state.is_prepared() && !mutant!("TXN-15") {
+            } else if txn.state.is_prepared() {
                 sometimes!(Common: "a new coordinator finds a prepared commit"
                     if txn.state == State::PrepareCommit);
                 sometimes!(Uncommon: "a new coordinator finds a prepared abort"

@@ -6,7 +6,7 @@
 
 use protocol::Str;
 use state_machine::Producer;
-use types::{ErrorCode, ProducerId, mutant, sometimes};
+use types::{ErrorCode, ProducerId, sometimes};
 
 use crate::coordinator::With;
 use crate::record::Record;
@@ -58,7 +58,7 @@ impl<'a> Draft<'a> {
     /// would confirm the end of a later one as a retry, or fence its producer.
     pub fn prove(&mut self) {
         // No producer has this id.
-        self.with.out.proof = (!mutant!("TXN-deposed")).then(|| Record {
+        self.with.out.proof = Some(Record {
             transactional_id: Str::new(),
             value: None,
         });
@@ -106,10 +106,8 @@ impl<'a> Draft<'a> {
         sometimes!(Common: "an open transaction is aborted and its producer fenced");
         let mut txn = self.current().expect("it is ongoing").clone();
         txn.state = State::PrepareAbort;
-        if !mutant!("TXN-23") {
-            txn.bump();
-            txn.is_bumped = true;
-        }
+        txn.bump();
+        txn.is_bumped = true;
         self.prepare(txn);
     }
 
@@ -137,10 +135,7 @@ impl<'a> Draft<'a> {
         let markers = Markers {
             transactional_id: self.id.clone(),
             load: self.with.core.load,
-            producer: match txn.next_id {
-                Some(id) if mutant!("TXN-20") => Producer::new(id.0, 0),
-                _ => txn.producer,
-            },
+            producer: txn.producer,
             committed: txn.state == State::PrepareCommit,
             is_bumped: txn.is_bumped,
             decided_at: txn.updated,
@@ -161,16 +156,12 @@ impl<'a> Draft<'a> {
             sometimes!(Uncommon: "a transaction ends with a new producer id");
             txn.change_id(id);
         }
-        let again = mutant!("TXN-16").then(|| txn.clone());
         self.write(txn);
         self.with.soft.timers.cancel(Timer::Brokers, &self.id);
         self.with.soft.timers.cancel(Timer::Producers, &self.id);
         let ending = self.with.soft.ending.remove(&self.id).unwrap_or_default();
         for change in ending.waiting {
             self.submit(change);
-        }
-        if let Some(txn) = again {
-            self.write(txn);
         }
     }
 

@@ -4,7 +4,7 @@ use protocol::record::{decode_value, encode_key, encode_value};
 use protocol::transaction_log_value::PartitionsSchema;
 use protocol::{Message, Reader, Str, TransactionLogKey, TransactionLogValue};
 use state_machine::{KeyValue, LogRecord, Producer, RecordError};
-use types::{ProducerId, TimestampMs, mutant};
+use types::{ProducerId, TimestampMs};
 
 use crate::transaction::{Partitions, State, Transaction, by_topic};
 
@@ -78,13 +78,7 @@ fn from_value(value: TransactionLogValue) -> Result<Transaction, RecordError> {
     let mut partitions = Partitions::new();
     for topic in value.transaction_partitions.iter().flatten() {
         let name = topic.topic.detached();
-        let index = |it: i32| if mutant!("TXN-37") { 0 } else { it };
-        partitions.extend(
-            topic
-                .partition_ids
-                .iter()
-                .map(|it| (name.clone(), index(*it))),
-        );
+        partitions.extend(topic.partition_ids.iter().map(|it| (name.clone(), *it)));
     }
     Ok(Transaction {
         producer: Producer::new(value.producer_id, value.producer_epoch),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::Str;
 use state_machine::Producer;
-use types::{ErrorCode, ProducerEpoch, ProducerId, TimestampMs, mutant};
+use types::{ErrorCode, ProducerEpoch, ProducerId, TimestampMs};
 
 /// The last epoch that a producer can have. Then it gets a new id.
 pub const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
@@ -111,12 +111,11 @@ impl Transaction {
 
     /// Checks that `producer` is the current one.
     pub(crate) fn check(&self, producer: Producer) -> Result<(), ErrorCode> {
-        let is_higher = producer.epoch > self.producer.epoch && !mutant!("TXN-22");
         if Some(producer.id) == self.previous_id {
             Err(ErrorCode::PRODUCER_FENCED)
         } else if producer.id != self.producer.id {
             Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
-        } else if producer.epoch < self.producer.epoch || is_higher || producer.epoch > LAST_EPOCH {
+        } else if producer.epoch != self.producer.epoch || producer.epoch > LAST_EPOCH {
             Err(ErrorCode::PRODUCER_FENCED)
         } else {
             Ok(())
@@ -141,7 +140,7 @@ impl Transaction {
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.producer.epoch > LAST_EPOCH && !mutant!("TXN-19")
+        self.producer.epoch > LAST_EPOCH
     }
 
     pub(crate) fn change_id(&mut self, id: ProducerId) {

@@ -11,7 +11,6 @@ mod hash;
 pub mod ids;
 pub mod knobs;
 pub mod lookup_map;
-pub mod mutants;
 pub mod offset;
 pub mod shared_map;
 pub mod time;

@@ -9,6 +9,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail, ensure};
 
+use crate::planted::Planted;
 use crate::{as_from_a_shell, bench, cargo, codegen, command, layers, licences, simulator, tidy};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,89 +21,6 @@ pub(crate) enum Extent {
     /// All checks.
     All,
 }
-
-/// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
-const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,\
-    GRP-02,JRN-floor,OTT-i,OWN-b100176/b,OWN-moving-start/b,REP-01,REP-06,REP-15,\
-    REP-ahead/b,REP-ahead/g,SEC-f,\
-    SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max,WIR-trusted-header";
-
-/// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
-const SCENARIO_BUGS: &[(&str, &str)] = &[
-    ("DEF-written", "sim/seeds/deferred-written.toml"),
-    ("FET-prepared", "sim/seeds/fetch-turns.toml"),
-    ("FET-unsynced", "sim/seeds/fetch-unsynced.toml"),
-    ("GRP-absent/b", "sim/seeds/absent-reload.toml"),
-    ("GRP-deposed", "sim/seeds/5d4.toml"),
-    ("JRN-blanks-replace-groups", "sim/seeds/journal-blanks.toml"),
-    ("JRN-marker", "sim/seeds/lost-journal.toml"),
-    ("JRN-parts/c", "sim/seeds/journal-grows.toml"),
-    ("JRN-slot", "sim/seeds/9401316.toml"),
-    ("MOV-resigns", "sim/seeds/34c.toml"),
-    ("MOV-stop", "sim/seeds/a21033d.toml"),
-    (
-        "OBJ-adopts-at-once",
-        "sim/seeds/objects-early-adoption.toml",
-    ),
-    ("OBJ-forgets-doubts", "sim/seeds/objects-copied-disks.toml"),
-    ("OBJ-forgets-overtaken-producers", "sim/seeds/2719c53.toml"),
-    ("OBJ-skips-unasked", "sim/seeds/objects-expired-chunk.toml"),
-    (
-        "OBJ-sweeps-without-proof",
-        "sim/seeds/objects-copied-disks.toml",
-    ),
-    (
-        "OBJ-trusts-acknowledgements",
-        "sim/seeds/objects-hollow-store.toml",
-    ),
-    (
-        "REP-committed-tail-is-deleted",
-        "sim/seeds/old-disk-leads-alone.toml",
-    ),
-    (
-        "REP-old-disk-is-trusted",
-        "sim/seeds/old-disk-with-a-fuller.toml",
-    ),
-    ("REP-cut-off", "sim/seeds/cut-off-metadata.toml"),
-    ("REP-cut-off/e", "sim/seeds/cut-off-metadata.toml"),
-    ("REP-cut-off/f", "sim/seeds/cut-off-follower.toml"),
-    ("REP-stale-end", "sim/seeds/stale-end.toml"),
-    ("REP-stale-range", "sim/seeds/stale-end.toml"),
-    ("REP-unreachable", "sim/seeds/unreachable-leader.toml"),
-    ("REP-unreachable/b", "sim/seeds/slow-links.toml"),
-    ("REP-unreachable/c", "sim/seeds/lone-follower.toml"),
-    ("STO-01/huge", "sim/seeds/huge-sync.toml"),
-    ("STO-deleted-producers", "sim/seeds/deep-truncation.toml"),
-    ("TXN-deposed", "sim/seeds/deposed-commit.toml"),
-    ("OWN-150f", "sim/seeds/150f.toml"),
-    ("OWN-382", "sim/seeds/382.toml"),
-    ("OWN-48/b", "sim/seeds/9801071.toml"),
-    ("OWN-815412c", "sim/seeds/815412c.toml"),
-    ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
-    ("OWN-b100176", "sim/seeds/emptied-segments.toml"),
-    ("OWN-b100176/c", "sim/seeds/damaged-then-deleted.toml"),
-    ("OWN-unsynced-state", "sim/seeds/killed-deletion.toml"),
-    ("OWN-unsynced-state/b", "sim/seeds/killed-compaction.toml"),
-    ("OWN-deleted-marker", "sim/seeds/deleted-marker.toml"),
-    ("OWN-first-start", "sim/seeds/first-start.toml"),
-    ("OWN-opens-late", "sim/seeds/opens-late.toml"),
-    ("OWN-8c6c5d", "sim/seeds/8c6c5d.toml"),
-    ("OWN-9700a7d", "sim/seeds/9700a7d.toml"),
-    ("OWN-hung-disk", "sim/seeds/hung-upkeep.toml"),
-    ("OWN-hung-disk/f", "sim/seeds/hung-upkeep.toml"),
-    ("OWN-hung-disk/all", "sim/seeds/all-disks-hang.toml"),
-    ("OWN-hung-disk/late", "sim/seeds/late-hang.toml"),
-    ("OWN-hung-disk/deaf", "sim/seeds/long-hang.toml"),
-    ("OWN-paused", "sim/seeds/paused-controller.toml"),
-    ("OWN-producers/d", "sim/seeds/idle-producers.toml"),
-    ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
-    ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
-    ("OWN-passed-over/b", "sim/seeds/46.toml"),
-    ("OWN-searches/c", "sim/seeds/a0.toml"),
-    ("OWN-zero-limit", "sim/seeds/fetch-limits.toml"),
-    ("SHR-clock", "sim/seeds/sleeping-queue.toml"),
-    ("SHR-stopping", "sim/seeds/950223b.toml"),
-];
 
 /// Cargo reads the compiler flags from the folder in which it runs.
 const GUEST: &str = "sim/guest";
@@ -197,13 +115,9 @@ fn all(root: &Path, steps: &mut Steps) -> Result<()> {
     })?;
     steps.run("models", || simulator::models(root))?;
     steps.run("simulator", || simulate("gate --threads 2"))?;
-    steps.run("scoreboard", || {
-        for (bug, scenario) in SCENARIO_BUGS {
-            simulator::must_find(root, scenario, bug)?;
-        }
-        let options = "--finds 1 --seeds 500 --no-misses --threads 2";
-        simulate(&format!("scoreboard {options} --only {EASY_BUGS}"))
-    })?;
+    steps.run("planted tests", || Planted::write(root)?.test(&[]))?;
+    steps.run("planted models", || Planted::write(root)?.models(&[]))?;
+    steps.run("scoreboard", || Planted::write(root)?.scenarios())?;
     steps.run("benchmarks", || bench::in_ci(root))?;
     steps.run("turmoil and madsim", || guests(root))?;
     steps.run("hunt", || {

@@ -15,6 +15,7 @@ mod dist;
 mod layers;
 mod licences;
 mod offered;
+mod planted;
 mod settings;
 mod simulator;
 mod tidy;
@@ -25,6 +26,8 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, bail};
 
+use crate::planted::Planted;
+
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
@@ -34,6 +37,11 @@ usage: cargo xtask COMMAND
   ci [all] from STEP    go on after a failure, from the step of this name
   properties            `cargo test`, with new cases for the property tests
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
+  plant                 write target/planted, a copy of the sources in which bugs can be switched on
+  plant sim ARG...      the same, and run its `ottla-sim`: `plant sim --plant BUG run`, `plant sim scoreboard`
+  plant test [-p CRATE] the same, and check that its tests find their bugs
+  plant models [MODEL]  the same for the models
+  plant scenarios       the same for the kept scenarios, and for the bugs that few seeds must find
   bench [--save]        count the instructions of the micro-benchmarks; --save makes them the baseline
   dist [--arch amd64|arm64 | --binary FILE | --plain] [--out DIR]
                         static programs: archive, Debian package, image and chart, in target/packages;
@@ -47,7 +55,7 @@ usage: cargo xtask COMMAND
   licences              what we build on is allowed by deny.toml
   settings [--check]    docs/reference/settings.md from the table of settings
   layers                which crate may depend on which, and what its code may not say (docs/ARCHITECTURE.md)
-  tidy                  paths and links in docs, file sizes, module docs, left-overs";
+  tidy                  paths and links in docs, file sizes, module docs, left-overs, places of planted bugs";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -71,6 +79,11 @@ fn run(args: &[&str]) -> Result<()> {
         ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
         ["properties"] => ci::properties(&root),
         ["hunt", ..] => simulator::run(&root, args),
+        ["plant"] => Planted::write(&root).map(|it| println!("{}", it.dir.display())),
+        ["plant", "sim", rest @ ..] => Planted::write(&root)?.simulate(rest),
+        ["plant", "test", options @ ..] => Planted::write(&root)?.test(options),
+        ["plant", "models", names @ ..] => Planted::write(&root)?.models(names),
+        ["plant", "scenarios"] => Planted::write(&root)?.scenarios(),
         ["bench"] => bench::run(&root, false),
         ["bench", "--save"] => bench::run(&root, true),
         ["dist", options @ ..] => dist::run(&root, options),

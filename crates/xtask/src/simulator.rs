@@ -1,16 +1,15 @@
 //! Builds and runs the program `ottla-sim`. It has the commands of `ottla sim`, and builds faster.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 
 use crate::{as_from_a_shell, cargo, command};
 
-/// All steps of `ci all` use the same build. Its planted bugs are off.
+/// All steps of `ci all` use this build, of the sources or of the copy with planted bugs.
 /// It includes the models: a build of their own would compile the cores once more.
-const BUILD: &str = "build --quiet --profile sim -p ottla-sim -p ottla-specs --bins \
-    --features ottla-sim/tripwire,ottla-sim/mutants,ottla-specs/mutants";
+pub(crate) const BUILD: &str = "build --quiet --profile sim -p ottla-sim -p ottla-specs --bins \
+    --features ottla-sim/tripwire";
 
 /// Builds the programs of [`BUILD`], and returns the path of one.
 fn built(root: &Path, program: &str) -> Result<PathBuf> {
@@ -49,11 +48,10 @@ pub(crate) fn run(root: &Path, args: &[&str]) -> Result<()> {
     command(root, &built(root, "ottla-sim")?.to_string_lossy(), args)
 }
 
-/// Checks that the models find nothing in the cores, and each planted bug.
+/// Checks that the models find nothing in the cores.
 pub(crate) fn models(root: &Path) -> Result<()> {
     let program = built(root, "ottla-specs")?;
-    command(root, &program.to_string_lossy(), &["check"])?;
-    command(root, &program.to_string_lossy(), &["hunt"])
+    command(root, &program.to_string_lossy(), &["check"])
 }
 
 /// Builds it as CI does, and returns its path. An incremental build inlines less, so it has other
@@ -64,16 +62,4 @@ pub(crate) fn build_as_in_ci(root: &Path) -> Result<PathBuf> {
     let status = cargo.env("CARGO_INCREMENTAL", "0").status()?;
     ensure!(status.success(), "the simulator cannot be built ({status})");
     Ok(path_of(root, "ottla-sim"))
-}
-
-/// Checks that a scenario breaks an invariant with this planted bug. Each change of the code shifts
-/// the schedule, so other schedules count, too.
-pub(crate) fn must_find(root: &Path, scenario: &str, bug: &str) -> Result<()> {
-    let mut replay = as_from_a_shell(&built(root, "ottla-sim")?.to_string_lossy());
-    replay.current_dir(root);
-    replay.args(["--plant", bug, "replay", scenario, "--schedules", "10000"]);
-    let output = replay.stderr(Stdio::inherit()).output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(text.contains("FAIL "), "{scenario} misses {bug}: {text}");
-    Ok(())
 }

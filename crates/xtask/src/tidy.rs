@@ -1,5 +1,5 @@
 //! Checks the files of the repository: paths and links in docs exist, files start with a module doc
-//! and are not too long, and no `todo!` and the like is left.
+//! and are not too long, no `todo!` and the like is left, and the planted bugs fit the sources.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +20,7 @@ const LEFT_OVER: &[(&str, &str)] = &[
 
 /// Reports all problems.
 pub(crate) fn run(root: &Path) -> Result<()> {
-    let Some(files) = listed(root, &["--cached", "--others", "--exclude-standard"])? else {
+    let Some(files) = sources(root)? else {
         eprintln!("   tidy: skipped: this is not a git repository, or git is not installed");
         return Ok(());
     };
@@ -43,10 +43,16 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     }
     nested_lint_files(&files, &mut problems);
     forgotten_tests(root, &files, &mut problems);
+    crate::planted::tidy(root, &files, &mut problems);
     if problems.is_empty() {
         return Ok(());
     }
     bail!("tidy:\n  {}", problems.join("\n  "))
+}
+
+/// The files that git has or would add. `None` if git is not available.
+pub(crate) fn sources(root: &Path) -> Result<Option<Vec<String>>> {
+    listed(root, &["--cached", "--others", "--exclude-standard"])
 }
 
 /// The files that git lists. `None` if git is not available.

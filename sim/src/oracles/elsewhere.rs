@@ -124,7 +124,7 @@ fn each_invariant_is_in_one_list_and_has_a_check() {
         let is_list = ["invariants.rs", "elsewhere.rs"]
             .iter()
             .any(|it| path.ends_with(it));
-        if !is_list && !path.iter().any(|it| it == "mutants") {
+        if !is_list {
             sources.push_str(text);
         }
     });

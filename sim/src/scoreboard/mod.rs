@@ -8,9 +8,8 @@
 //! | `state` | the counts, the next trials, and the file that keeps them |
 //! | `rounds` | gives trials to workers, and counts their results in the order of the seeds |
 //! | `statistics`, `page` | probabilities; the report |
-//! | `invisible`, `unplanted` | why a bug does not count; why a historic bug is not planted |
+//! | `unplanted` | why a historic bug is not planted |
 
-mod invisible;
 mod page;
 mod rounds;
 mod state;
@@ -28,11 +27,10 @@ use world::seed::{Draw, Mixer};
 
 use self::state::State;
 pub use self::state::{Find, Tally};
-pub(crate) use self::trial::{activate, is_built_in};
 use self::worker::Worker;
 use crate::cli::{Done, SimError, seed};
 use crate::failure::write;
-use crate::mutants::{MUTANTS, Mutant};
+use crate::planted::{BUGS, Bug, is_built_in};
 use crate::progress::Progress;
 use crate::stop;
 use crate::swarm::Choices;
@@ -107,7 +105,7 @@ pub struct Board {
     /// Whether each bug must be found.
     pub no_misses: bool,
     /// The results.
-    pub rows: Vec<(Mutant, Tally)>,
+    pub rows: Vec<(Bug, Tally)>,
     /// The number of further seeds that have run only with nothing planted.
     pub more_control: u64,
     /// Seeds that failed without a planted bug.
@@ -167,11 +165,11 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
 }
 
 /// The bugs that a file names.
-fn listed(file: &Path) -> Result<Vec<Mutant>, SimError> {
+fn listed(file: &Path) -> Result<Vec<Bug>, SimError> {
     let text =
         std::fs::read_to_string(file).map_err(|error| SimError::File(file.to_owned(), error))?;
     let names: Vec<_> = text.split_whitespace().collect();
-    if let Some(name) = (names.iter()).find(|name| MUTANTS.iter().all(|bug| bug.name != **name)) {
+    if let Some(name) = (names.iter()).find(|name| BUGS.iter().all(|bug| bug.name != **name)) {
         return Err(SimError::NoSuchBug((*name).to_owned()));
     }
     if names.is_empty() {
@@ -181,14 +179,14 @@ fn listed(file: &Path) -> Result<Vec<Mutant>, SimError> {
         );
         return Err(SimError::Usage(text));
     }
-    Ok((MUTANTS.iter().filter(|bug| names.contains(&bug.name)))
+    Ok((BUGS.iter().filter(|bug| names.contains(&bug.name)))
         .copied()
         .collect())
 }
 
 /// The bugs of `--only` and `--sample`, in the order of their list.
-fn choose(only: Option<&str>, sample: Option<u16>) -> Result<Vec<Mutant>, SimError> {
-    let mut bugs = MUTANTS.to_vec();
+fn choose(only: Option<&str>, sample: Option<u16>) -> Result<Vec<Bug>, SimError> {
+    let mut bugs = BUGS.to_vec();
     if let Some(only) = only {
         let is_unknown = |part: &&str| bugs.iter().all(|bug| !bug.name.contains(part));
         if let Some(part) = only.split(',').find(is_unknown) {
@@ -207,12 +205,7 @@ fn choose(only: Option<&str>, sample: Option<u16>) -> Result<Vec<Mutant>, SimErr
 
 impl Scoreboard {
     /// The counts so far for these bugs, and their file.
-    fn resume(
-        &self,
-        name: &str,
-        start: u64,
-        bugs: &[Mutant],
-    ) -> Result<(State, PathBuf), SimError> {
+    fn resume(&self, name: &str, start: u64, bugs: &[Bug]) -> Result<(State, PathBuf), SimError> {
         // A short run with other options must not replace the counts of a night.
         let names: String = bugs.iter().map(|bug| bug.name).collect();
         let hash = types::fnv1a(&(self.options() + &names));
@@ -287,11 +280,11 @@ impl Scoreboard {
     /// Makes the board, and writes its page if the options ask for that.
     fn report(
         &self,
-        bugs: &[Mutant],
+        bugs: &[Bug],
         state: &State,
         control: Option<&State>,
     ) -> Result<Board, SimError> {
-        let row = |bug: &Mutant| Some((*bug, state.tallies.get(bug.name)?.clone()));
+        let row = |bug: &Bug| Some((*bug, state.tallies.get(bug.name)?.clone()));
         let failed = control.iter().flat_map(|it| &it.control);
         let board = Board {
             commit: state.commit.clone(),
@@ -313,7 +306,8 @@ impl Scoreboard {
 }
 
 #[cfg(test)]
-mod tests {
+#[cfg(planted)]
+mod planted_tests {
     use std::collections::BTreeSet;
 
     use super::*;
@@ -328,7 +322,7 @@ mod tests {
         let (small, large) = (names(None, Some(30)), names(None, Some(60)));
         assert_eq!((small.len(), large.len()), (30, 60));
         assert!(small.is_subset(&large));
-        let families: BTreeSet<_> = small.iter().map(|name| &name[..3]).collect();
+        let families: BTreeSet<_> = small.iter().map(|it| it.split('-').next()).collect();
         assert!(families.len() >= 7, "{small:?}");
     }
 
@@ -340,9 +334,17 @@ mod tests {
 
     #[test]
     fn each_part_of_only_must_name_a_bug() {
-        let chosen = names(Some("REP-10,CON-06"), None);
-        assert_eq!(chosen, ["CON-06", "CON-06/b", "REP-10"].into());
-        let refused = choose(Some("REP-10,REP-99"), None);
-        assert!(matches!(refused, Err(SimError::NoSuchBug(name)) if name == "REP-99"));
+        let chosen = names(Some("votes-twice,counts-diverging-fetch"), None);
+        assert_eq!(
+            chosen,
+            [
+                "quorum-counts-diverging-fetch",
+                "quorum-votes-twice",
+                "replication-counts-diverging-fetch"
+            ]
+            .into()
+        );
+        let refused = choose(Some("votes-twice,no-such-bug"), None);
+        assert!(matches!(refused, Err(SimError::NoSuchBug(name)) if name == "no-such-bug"));
     }
 }

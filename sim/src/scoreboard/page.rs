@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Formatter};
 
 use super::statistics::{interval, median, seeds_for_99_percent};
-use super::{Board, Tally, invisible, unplanted};
-use crate::mutants::{MUTANTS, Mutant};
+use super::{Board, Tally, unplanted};
+use crate::planted::{BUGS, Bug};
 use crate::swarm;
 
-type Row = (Mutant, Tally);
+type Row = (Bug, Tally);
 
 /// A bug counts for the first goal if it is found within so many seeds.
 const GOAL_SEEDS: u64 = 10_000;
@@ -27,11 +27,11 @@ impl fmt::Display for Board {
         writeln!(
             f,
             "# Scoreboard\n\n\
-             Which planted bugs the simulator finds. `ottla-sim scoreboard --seeds {seeds}{options}` wrote this \
+             Which planted bugs the simulator finds. `cargo xtask plant sim scoreboard --seeds {seeds}{options}` wrote this \
              at commit `{commit}`.\n\n\
              **It covers {} of the {} planted bugs, with at most {seeds} seeds each.**",
             self.rows.len(),
-            MUTANTS.len(),
+            BUGS.len(),
         )?;
         if !self.control.is_empty() {
             writeln!(
@@ -49,7 +49,7 @@ impl fmt::Display for Board {
         self.bugs(f)?;
         self.unmasked(f)?;
         self.invisible(f)?;
-        if self.rows.len() == MUTANTS.len() {
+        if self.rows.len() == BUGS.len() {
             unplanted::table(f)?;
         }
         Ok(())
@@ -92,10 +92,10 @@ impl Score {
 
 impl Board {
     fn goals(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let visible = (self.rows.iter()).filter(|(bug, _)| invisible::why(bug.name).is_none());
+        let visible = (self.rows.iter()).filter(|(bug, _)| bug.invisible().is_none());
         let visible: Vec<_> = visible.collect();
         let all = Score::of(&visible);
-        let is_whole = self.is_general && self.rows.len() == MUTANTS.len();
+        let is_whole = self.is_general && self.rows.len() == BUGS.len();
         let verdict = |holds: bool, seeds_to_fail: u64| match holds {
             _ if !is_whole || !self.control.is_empty() => "not judged",
             true => "yes",
@@ -166,7 +166,7 @@ impl Board {
             f,
             "\n## Bugs\n\n\
              A bug gets no more seeds after its find number {finds}. It changes the schedule, so a find can have another cause.\n\n\
-             * First: the first seed that finds it. `ottla-sim --plant BUG run --start SEED --seeds 1` repeats the find, \
+             * First: the first seed that finds it. `cargo xtask plant sim --plant BUG run --start SEED --seeds 1` repeats the find, \
              with the same options of the swarm.\n\
              * Probability: that one seed finds it, in percent, with the 95 % interval of Wilson. It is \
              too high on average, because a bug's seeds end with a find. With a single find it is only a rough guess.\n\
@@ -182,7 +182,7 @@ impl Board {
             let (finds, seeds) = (tally.finds(), tally.seeds);
             let first = match &tally.first {
                 Some(first) => first.seed.to_string(),
-                None if invisible::why(bug.name).is_some() => "invisible".to_owned(),
+                None if bug.invisible().is_some() => "invisible".to_owned(),
                 None => "missed".to_owned(),
             };
             let (low, high) = interval(finds, seeds);
@@ -210,7 +210,7 @@ impl Board {
                 tally.changed,
                 tally.reached,
                 broken.collect::<Vec<_>>().join(", "),
-                bug.tests,
+                bug.tests.join(", "),
             )?;
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Board {
         let mut heading = "\n## Bugs that another check hides\n\n\
              Each also switches that check off, and counts for the goals. A find can be due to the missing check.\n\n";
         for (bug, _) in &self.rows {
-            if let Some(why) = invisible::unmasked(bug.name) {
+            if let Some(why) = bug.unmasked() {
                 writeln!(f, "{heading}* {} {why}.", bug.name)?;
                 heading = "";
             }
@@ -232,7 +232,7 @@ impl Board {
         let mut heading = "\n## Bugs that cannot be seen from outside\n\n\
              They run like the others, and do not count for the goals.\n\n";
         for (bug, tally) in &self.rows {
-            if let Some(why) = invisible::why(bug.name) {
+            if let Some(why) = bug.invisible() {
                 let doubt = match tally.first {
                     Some(_) => " **A seed has found it, so check this argument.**",
                     None => "",
@@ -245,7 +245,7 @@ impl Board {
     }
 }
 
-fn expected_finds(bug: &Mutant, tally: &Tally) -> u64 {
+fn expected_finds(bug: &Bug, tally: &Tally) -> u64 {
     let expected = (tally.broken.iter()).filter(|(id, _)| bug.expected.contains(&id.as_str()));
     expected.map(|(_, times)| times).sum()
 }
@@ -264,13 +264,14 @@ fn percent(probability: f64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+#[cfg(planted)]
+mod planted_tests {
     use super::super::Find;
     use super::*;
 
     /// Each bug is found once, by an expected invariant, with its 20th seed.
     fn board(seeds: u64) -> Board {
-        let row = |bug: &Mutant| {
+        let row = |bug: &Bug| {
             let invariant = bug.expected[0].to_owned();
             let tally = Tally {
                 seeds,
@@ -293,7 +294,7 @@ mod tests {
             seeds,
             finds_max: 10,
             no_misses: false,
-            rows: MUTANTS.iter().map(row).collect(),
+            rows: BUGS.iter().map(row).collect(),
             more_control: 0,
             control: Vec::new(),
         }
@@ -311,14 +312,14 @@ mod tests {
         let mut board = board(1_000);
         assert_eq!(verdicts(&board), "yes, yes, yes, yes, needs more seeds");
         for (bug, tally) in &mut board.rows {
-            if invisible::why(bug.name).is_some() {
+            if bug.invisible().is_some() {
                 *tally = Tally::default();
             }
         }
         (board.seeds, board.more_control) = (10_000, 90_000);
         assert_eq!(verdicts(&board), "yes, yes, yes, yes, yes");
         for (bug, tally) in board.rows.iter_mut().step_by(5) {
-            (bug.tests, *tally) = ("", Tally::default());
+            (bug.tests, *tally) = (&[], Tally::default());
         }
         assert_eq!(verdicts(&board), "no, yes, yes, no, yes");
         for (_, tally) in &mut board.rows {
@@ -347,7 +348,7 @@ mod tests {
         board.rows[0].1 = Tally::default();
         assert_eq!(board.failure(), None);
         board.no_misses = true;
-        let missed = format!("no seed has found {}", MUTANTS[0].name);
+        let missed = format!("no seed has found {}", BUGS[0].name);
         assert_eq!(board.failure(), Some(missed));
     }
 
@@ -362,9 +363,13 @@ mod tests {
     #[test]
     fn an_unmasked_bug_is_listed_and_counts_as_visible() {
         let mut board = board(1_000);
-        board.rows.retain(|(bug, _)| bug.name == "TXN-16");
+        board
+            .rows
+            .retain(|(bug, _)| bug.name == "txn-completes-twice");
         let page = board.to_string();
-        assert!(page.contains("* TXN-16 is planted together with the check that hides it"));
-        assert!(page.contains("| TXN | 1 of 1 (100 %) |"), "{page}");
+        assert!(
+            page.contains("* txn-completes-twice is planted together with the check that hides it")
+        );
+        assert!(page.contains("| txn | 1 of 1 (100 %) |"), "{page}");
     }
 }

@@ -7,10 +7,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-#[cfg(feature = "mutants")]
-use types::mutants::was_reached;
 use world::TraceOptions;
 
+use crate::planted::{activate, was_reached};
 use crate::run::{run_scenario, runs_like};
 use crate::scenario::Scenario;
 use crate::swarm::Choices;
@@ -86,24 +85,4 @@ fn passes_with_all(job: &Job, scenario: &Scenario) -> bool {
     activate(&Vec::from_iter(names.map(String::as_str)));
     let (outcome, _) = run_scenario(scenario, TraceOptions::default());
     outcome.failure.is_none()
-}
-
-/// Whether this program was built with the planted bugs.
-pub(crate) const fn is_built_in() -> bool {
-    cfg!(feature = "mutants")
-}
-
-/// Switches these bugs on, and all others off, for the whole process.
-pub(crate) fn activate(names: &[&str]) {
-    #[cfg(feature = "mutants")]
-    types::mutants::activate_all(names);
-    assert!(
-        is_built_in() || names.is_empty(),
-        "nothing is planted in this program"
-    );
-}
-
-#[cfg(not(feature = "mutants"))]
-fn was_reached(_: &str) -> bool {
-    false
 }

@@ -1,4 +1,4 @@
-//! The bugs of the catalogue of historic bugs that are not planted under their name, and why.
+//! The bugs of the catalogue of historic bugs that are the origin of no planted bug, and why.
 
 use std::fmt;
 
@@ -31,17 +31,17 @@ const UNPLANTED: &[(&str, &str, Reason)] = &[
     ("CON-48 CON-49", "the recovery of a ledger does not fence its writer",
         DoesNotApply("Ottla has no ledgers")),
     ("CON-50", "a node that is no voter counts for a commit",
-        PlantedAs("CON-03")),
+        PlantedAs("quorum-removed-leader-counts-itself")),
     ("CON-52", "after a network partition, the side with the longer uptime wins",
-        PlantedAs("CON-07/b")),
+        PlantedAs("quorum-votes-for-shorter-log")),
     ("CTL-03", "a controller that has resigned still writes",
-        PlantedAs("CON-08")),
+        PlantedAs("quorum-appends-proposal-in-later-epoch")),
     ("CTL-13", "a broker takes the registration of its predecessor",
         DoesNotApply("an answer ends with the connection of the process that asked")),
     ("GRP-29", "the read position is stored in place of the processed one",
-        PlantedAs("GRP-22")),
+        PlantedAs("client-commits-unreturned-records")),
     ("REP-02 REP-27", "a replica truncates to a high watermark that is stale or reset",
-        PlantedAs("REP-01")),
+        PlantedAs("replication-truncates-to-high-watermark")),
     ("REP-11 REP-20", "two threads race for the state of a replica",
         DoesNotApply("one task owns a replica")),
     ("REP-14", "a failed read changes a follower's progress",
@@ -49,23 +49,23 @@ const UNPLANTED: &[(&str, &str, Reason)] = &[
     ("REP-26 REP-38 STO-27 STO-44", "offsets, an index or producer state are stale after a truncation",
         DoesNotApply("a truncation consumes the log and makes a new log and a new replica")),
     ("REP-31", "a consumer is sent to a fenced replica, which must be in the ISR for that",
-        PlantedAs("REP-21")),
+        PlantedAs("replication-fenced-broker-joins-isr")),
     ("REP-43", "metadata with the same leader epoch resets a replica's state",
-        PlantedAs("CTL-06")),
+        PlantedAs("replication-repeated-metadata-drops-isr-change")),
     ("STO-16", "two readers build a lazy index at once",
         DoesNotApply("a loaded index is immutable, and a `OnceLock` holds it")),
     ("STO-34", "the applied offset is stored apart from the state, and is ahead of it",
-        PlantedAs("CON-29")),
+        PlantedAs("quorum-snapshot-offset-too-high")),
     ("TIR-02 TIR-04 TIR-05 TIR-07 TIR-08 TIR-09 TIR-10 TIR-12 TIR-13 TIR-14 TIR-15 TIR-16 TIR-18", "bugs of tiered storage",
-        DoesNotApply("Ottla's tiering has another design, with the planted bugs of the family OBJ")),
+        DoesNotApply("Ottla's tiering has another design, with the planted bugs of the family tier")),
     ("TXN-18", "a coordinator's state changes although its append has failed",
-        PlantedAs("OTT-g")),
+        PlantedAs("coordinator-replays-refused-proposal")),
     ("TXN-24", "a coordinator loads again at a new partition epoch",
         DoesNotApply("the runtime never sees that epoch")),
     ("TXN-40", "a lock is taken on the wrong transactional id",
         DoesNotApply("the coordinator has no locks, and decides one request at a time")),
     ("WIR-10", "a search in an index skips equal timestamps",
-        PlantedAs("WIR-10/b")),
+        PlantedAs("fetch-search-skips-equal-timestamp")),
 ];
 
 /// Writes the list as a section of the report.
@@ -85,9 +85,10 @@ pub(super) fn table(f: &mut fmt::Formatter<'_>) -> fmt::Result {
 }
 
 #[cfg(test)]
-mod tests {
+#[cfg(planted)]
+mod planted_tests {
     use super::*;
-    use crate::mutants::MUTANTS;
+    use crate::planted::BUGS;
 
     /// The numbers of the bugs that the catalogue describes.
     #[rustfmt::skip]
@@ -106,7 +107,7 @@ mod tests {
 
     #[test]
     fn each_historic_bug_is_either_planted_or_excused() {
-        let is_planted = |name: &str| MUTANTS.iter().any(|bug| bug.name == name);
+        let is_planted = |name: &str| BUGS.iter().any(|bug| bug.origin == Some(name));
         let mut unplanted = Vec::new();
         for (family, numbers) in CATALOGUE {
             let names = numbers.split(' ').map(|it| format!("{family}-{it}"));
@@ -119,7 +120,10 @@ mod tests {
                 excused.push(name);
             }
             if let PlantedAs(other) = reason {
-                assert!(is_planted(other), "{other} is not planted");
+                assert!(
+                    BUGS.iter().any(|bug| bug.name == *other),
+                    "{other} is not planted"
+                );
             }
         }
         excused.sort_unstable();

@@ -14,16 +14,26 @@ use world::{Event, TraceOptions};
 use super::Explained;
 use crate::cli::{SimError, read_scenario};
 use crate::failure::write;
+use crate::planted::{self, activate, is_built_in, was_reached};
 use crate::recording::What;
 use crate::run::{Outcome, run_listened, run_scenario};
 use crate::scenario::Scenario;
-use crate::scoreboard::{activate, is_built_in};
 use crate::shrink::{Effort, shrink};
 
 /// Of each of ten families, the rarest bug that 3 % of the seeds found on the scoreboard of `d00dbf84`.
 /// The first name decides a tie.
-const BUGS: &str =
-    "REP-15,CON-46,CTL-11,STO-01,JRN-reuse,CMP-08,GRP-16,TXN-lost-marker,SHR-renew,SEC-g";
+const BUGS: [&str; 10] = [
+    "replication-ignores-joining-replica",
+    "quorum-counts-unchecked-fetch",
+    "controller-assigns-producer-ids-twice",
+    "storage-recovery-skips-checksum",
+    "journal-drops-entries-before-sync",
+    "compaction-drops-last-batch-of-producer",
+    "group-offset-expires-during-transaction",
+    "txn-failed-marker-is-not-repeated",
+    "share-renewal-does-nothing",
+    "security-throttled-connection-is-not-muted",
+];
 
 /// A line shows a step if it is on the same machine, and from so long before to so long after it.
 /// A request arrives before the poll that decides, and an answer or a log line follows it.
@@ -36,7 +46,7 @@ const SCHEDULES: usize = 10;
 #[derive(Debug, Args)]
 pub(crate) struct Screens {
     /// The planted bugs.
-    #[arg(long, value_name = "BUGS", value_delimiter = ',', default_value = BUGS)]
+    #[arg(long, value_name = "BUGS", value_delimiter = ',', default_values = BUGS)]
     only: Vec<String>,
     /// The largest number of seeds for each bug.
     #[arg(long, value_name = "N", default_value_t = 1_000)]
@@ -55,7 +65,7 @@ pub(crate) fn run(args: &Screens) -> Result<String, SimError> {
     if !is_built_in() {
         return Err(SimError::NotBuiltIn);
     }
-    let is_known = |name: &&String| crate::mutants::MUTANTS.iter().any(|it| it.name == *name);
+    let is_known = |name: &&String| planted::BUGS.iter().any(|it| it.name == *name);
     if let Some(name) = args.only.iter().find(|it| !is_known(it)) {
         return Err(SimError::NoSuchBug(name.clone()));
     }
@@ -63,9 +73,7 @@ pub(crate) fn run(args: &Screens) -> Result<String, SimError> {
     // Writing to a String cannot fail.
     let (mut text, mut shown) = (String::new(), [0, 0]);
     for bug in &args.only {
-        let file = args
-            .failures
-            .join(format!("{}.toml", bug.replace('/', "-")));
+        let file = args.failures.join(format!("{bug}.toml"));
         let kept = file.exists().then(|| read_scenario(&file)).transpose()?;
         let schedules = std::iter::successors(kept, |it| {
             let mut next = it.clone();
@@ -157,13 +165,6 @@ fn run_until(bug: &str, scenario: &Scenario, count: usize) -> (Outcome, Vec<Mome
     });
     let moments = moments.lock().unwrap_or_else(PoisonError::into_inner);
     (outcome, moments.clone())
-}
-
-fn was_reached(_bug: &str) -> bool {
-    #[cfg(feature = "mutants")]
-    return types::mutants::was_reached(_bug);
-    #[cfg(not(feature = "mutants"))]
-    false
 }
 
 /// The index of the nearest line that shows a moment. A message is on one machine when it is sent, and on

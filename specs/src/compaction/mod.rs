@@ -66,19 +66,19 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
     ];
     vec![
         Scenario::new("m12-tombstones", model(true, 2, &[(1, Put), (1, Delete), (1, PutOther), (1, Keyless), (3, Clean)]))
-            .kills(&["CMP-04", "CMP-05", "CMP-13"]),
+            .kills(&["compaction-horizon-counts-from-record", "compaction-renews-horizon", "compaction-drops-last-batch-of-pass"]),
         Scenario::new("m12-markers", model(false, 1, &[(2, Transact), (1, Commit), (1, Abort), (1, Put), (2, Clean)]))
-            .kills(&["CMP-01", "CMP-03", "CMP-08", "CMP-11"]),
+            .kills(&["compaction-treats-marker-as-record", "compaction-forgets-open-transactions", "compaction-drops-last-batch-of-producer", "compaction-marker-key-replaces-record"]),
         Scenario::new("m12-aborted", model(true, 1, &[(1, Put), (1, Transact), (1, Abort), (1, PutOther), (1, CleanOlder), (1, Crash)]))
-            .kills(&["CMP-02", "CMP-12"]),
+            .kills(&["compaction-short-pass-forgets-aborts", "compaction-misses-aborts-after-start"]),
         Scenario::new("m12-truncation", model(true, 1, &[(2, Put), (1, PutOther), (2, Clean), (1, Stall), (1, Truncate)]))
-            .kills(&["CMP-06", "CMP-14"]),
+            .kills(&["compaction-offset-survives-truncation", "compaction-takes-uncommitted-records"]),
         Scenario::new("m12-cut-marker", model(false, 1, &[(1, Put), (1, Transact), (2, Commit), (2, Clean), (1, TruncateInPass)]))
-            .kills(&["STO-30"]),
+            .kills(&["compaction-result-survives-truncation"]),
         Scenario::new("m12-follower", model(true, 1, &[(1, Put), (1, Delete), (1, PutOther), (2, Clean), (1, Leave)]))
-            .kills(&["CMP-10"]),
+            .kills(&["compaction-drops-tombstones-while-replica-lags"]),
         Scenario::new("m12-copied", model(true, 2, &[(1, Put), (1, CopyDelete), (1, PutOther), (3, Clean), (1, Crash)]))
-            .kills(&["CMP-copied-horizon"]),
+            .kills(&["compaction-trusts-copied-horizon"]),
         Scenario::new("m12-walks", model(true, 1, MIXED)).by_walks(150),
         Scenario::new("m12-full", model(true, 1, FULL)).by_walks(100),
     ]

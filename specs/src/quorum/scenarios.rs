@@ -19,40 +19,40 @@ pub(crate) fn all(has_specification: bool) -> Vec<Scenario> {
     let specified = |model| Quorum { has_specification: true, ..model };
     vec![
         Scenario::new("m3-election", model(3, Leaderless, &[(2, Timeout)]))
-            .kills(&["CON-06", "CON-06/b", "CON-26"]),
+            .kills(&["quorum-candidate-keeps-epoch", "quorum-votes-twice", "quorum-pre-vote-raises-epoch"]),
         Scenario::new("m3-commit", model(3, Led, &[(1, Propose), (2, Timeout)]))
-            .kills(&["CON-02", "CON-07", "CON-07/b", "CON-44", "CON-46"]),
+            .kills(&["quorum-commits-before-own-record", "quorum-commits-older-epoch-by-counting", "quorum-votes-for-shorter-log", "quorum-counts-diverging-fetch", "quorum-counts-unchecked-fetch"]),
         Scenario::new("m3-sync", model(3, Led, &[(1, Propose), (1, Timeout), (1, SlowDisk), (1, PowerLoss)]))
-            .kills(&["CON-39", "CON-51/b", "STO-35"]),
+            .kills(&["quorum-follower-claims-unsynced-records", "quorum-votes-before-sync", "storage-acknowledges-before-storing"]),
         Scenario::new("m3-late-sync", model(3, Led, &[(2, Propose), (1, Timeout), (1, SlowDisk)]))
-            .kills(&["CON-12"]),
+            .kills(&["quorum-counts-sync-from-before-truncation"]),
         Scenario::new("m3-late-request", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateRequest)])),
         Scenario::new("m3-late-answer", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateAnswer)]))
-            .kills(&["CON-40", "CON-45"]),
+            .kills(&["quorum-takes-old-response-for-new", "quorum-old-response-truncates"]),
         Scenario::new("m3-old-disk", specified(model(3, Led, &[(1, Propose), (1, OldDisk), (1, Timeout)])))
-            .kills(&["CON-old-voter-votes"]),
+            .kills(&["quorum-old-voter-votes-uncompared"]),
         Scenario::new("m3-old-disk-walks", specified(model(3, Led, &[(3, Propose), (1, OldDisk), (6, Timeout), (1, SlowDisk), (1, PowerLoss), (1, Snapshot)])))
             .by_walks(2_000),
         Scenario::new("m3-full", model(3, Led, &[(3, Propose), (2, Timeout), (1, SlowDisk), (1, PowerLoss), (1, LateRequest)]))
             .by_walks(2_000),
         Scenario::new("m3-walks", model(3, Led, &EVERYTHING[..8])).by_walks(5_000),
         Scenario::new("m4-voters", model(4, Led, &[(1, AddVoter), (1, RemoveVoter)]))
-            .kills(&["CON-03", "CON-18"]),
+            .kills(&["quorum-removed-leader-counts-itself", "quorum-voter-changes-overlap"]),
         Scenario::new("m4-add", model(4, Led, &[(1, AddVoter), (1, Timeout)]))
-            .kills(&["CON-17", "CON-19", "CON-20", "CON-52/b"]),
+            .kills(&["quorum-candidate-uses-committed-voters", "quorum-new-voter-refuses-to-vote", "quorum-observer-stands-for-election", "quorum-voter-change-survives-truncation"]),
         Scenario::new("m4-empty-disk", model(3, Led, &[(1, DiskLoss), (1, RemoveVoter), (1, AddVoter), (1, Timeout)]))
-            .kills(&["CON-51/c"]),
+            .kills(&["quorum-new-disk-votes-as-old"]),
         Scenario::new("m4-snapshot", model(3, Led, &[(1, RemoveVoter), (1, Snapshot), (1, Timeout), (1, PowerLoss)]))
-            .kills(&["CON-15", "CON-16", "CON-47"]),
+            .kills(&["quorum-counts-removed-voters", "quorum-snapshot-has-uncommitted-voters", "quorum-voter-retires-before-commit"]),
         Scenario::new("m4-founding", model(3, Founding, &[(1, DiskLoss), (1, Timeout)])),
         Scenario::new("m4-full", model(4, Led, &[(1, AddVoter), (1, RemoveVoter), (2, Timeout), (1, Snapshot), (1, DiskLoss)]))
             .by_walks(2_000),
         Scenario::new("m4-walks", model(4, Led, EVERYTHING)).by_walks(5_000),
         Scenario::new("m4-walks-founding", model(3, Founding, EVERYTHING)).by_walks(5_000),
         Scenario::new("m3-specified", specified(model(3, Leaderless, &[(2, Timeout)])))
-            .kills(&["CON-06", "CON-06/b", "CON-26", "CON-37", "CON-39"]),
+            .kills(&["quorum-candidate-keeps-epoch", "quorum-votes-twice", "quorum-pre-vote-raises-epoch", "quorum-leader-without-majority-stays", "quorum-follower-claims-unsynced-records"]),
         Scenario::new("m4-specified", specified(model(4, Led, EVERYTHING))).by_walks(500)
-            .kills(&["CON-03", "CON-07/b", "CON-18", "CON-44", "CON-45", "CON-46", "CON-52/b"]),
+            .kills(&["quorum-removed-leader-counts-itself", "quorum-votes-for-shorter-log", "quorum-voter-changes-overlap", "quorum-counts-diverging-fetch", "quorum-old-response-truncates", "quorum-counts-unchecked-fetch", "quorum-voter-change-survives-truncation"]),
         Scenario::new("m4-specified-founding", specified(model(3, Founding, EVERYTHING))).by_walks(500),
     ]
 }

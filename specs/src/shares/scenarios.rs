@@ -46,22 +46,22 @@ fn with_waits(model: Shares) -> Shares {
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
         Scenario::new("m10-locks", model("xxx", &[(1, Expire), (1, Leave)]))
-            .kills(&["SHR-02", "SHR-07", "SHR-09", "SHR-10", "SHR-expiry"]),
+            .kills(&["share-write-raises-state-epoch", "share-confirms-before-storing", "share-acknowledges-foreign-lock", "share-ended-session-keeps-records", "share-lock-expiry-archives"]),
         Scenario::new("m10-renew", model("xx", &[(1, Tick), (1, Renew), (2, Expire)]))
-            .kills(&["SHR-renew"]),
+            .kills(&["share-renewal-does-nothing"]),
         Scenario::new("m10-waits", with_waits(model("xx", &[(1, Release), (2, Expire), (1, FailOver)])))
-            .kills(&["SHR-backoff", "SHR-delay"]),
+            .kills(&["share-skips-back-off", "share-delivers-before-its-time"]),
         Scenario::new("m10-window", model("xxxx", &[(1, Release), (1, Delete)]))
-            .kills(&["SHR-08"]),
+            .kills(&["share-ignores-log-start"]),
         Scenario::new("m10-fail-over", model("xx", &[(1, Release), (1, FailOver), (1, LateWrite)]))
-            .kills(&["SHR-01", "SHR-count", "SHR-skip"]),
+            .kills(&["share-read-does-not-fence", "share-leader-forgets-delivery-counts", "share-leader-archives-released-records"]),
         Scenario::new("m10-start", at_latest(model("xx", &[(1, FailOver), (1, Initialize), (1, Reset)])))
-            .kills(&["SHR-06", "SHR-start"]),
+            .kills(&["share-repeated-initialization-resets", "share-start-offset-is-not-stored"]),
         Scenario::new("m10-letters", with_letters(model("xx", &[(1, Reject), (1, FailOver)])))
-            .kills(&["SHR-letter"]),
+            .kills(&["share-archives-without-dead-letter"]),
         Scenario::new("m10-deletions", with_letters(model("xx", &[(1, Release), (1, Delete), (1, Visit), (1, FailOver)]))),
         Scenario::new("m10-keys", model("xxy", &[(1, Release), (1, Expire)]))
-            .kills(&["SHR-key"]),
+            .kills(&["share-frees-key-before-storing"]),
         Scenario::new("m10-walks", with_letters(model("xxyx", EVERYTHING))).by_walks(300),
     ]
 }

@@ -27,17 +27,17 @@ fn model(version: u8, transactions: u8, first_epoch: i16, bounds: Bounds<Event>)
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
         Scenario::new("m5-late-request", model(2, 2, 0, &[(1, Duplicate), (1, LoseAnswer), (1, GiveUp)]))
-            .kills(&["TXN-06", "TXN-07", "TXN-09", "TXN-10", "TXN-16", "TXN-22", "TXN-31", "TXN-33", "TXN-34"]),
+            .kills(&["txn-end-keeps-epoch", "txn-opens-without-verification", "txn-batch-overtakes-verification", "txn-other-epoch-counts-as-verified", "txn-completes-twice", "txn-accepts-higher-epoch", "txn-further-partitions-are-not-stored", "txn-old-epoch-can-end-it", "txn-refuses-repeated-end"]),
         Scenario::new("m5-late-marker", model(2, 2, 0, &[(1, LateMarker), (1, FailOver), (1, Reload)]))
-            .kills(&["TXN-12", "TXN-13", "TXN-14", "TXN-15", "TXN-37", "TXN-38", "TXN-lost-marker"]),
+            .kills(&["txn-late-marker-ends-next", "txn-refuses-repeated-marker", "txn-counts-markers-of-old-coordinator", "txn-prepared-is-never-finished", "txn-loads-each-partition-as-zero", "txn-loaded-ones-never-time-out", "txn-failed-marker-is-not-repeated"]),
         Scenario::new("m5-zombie", model(2, 2, 0, &[(1, Successor), (1, Timeout)]))
-            .kills(&["TXN-11", "TXN-23"]),
+            .kills(&["txn-new-producer-inherits-version", "txn-aborts-without-new-epoch"]),
         Scenario::new("m5-last-epoch", model(2, 2, 32766, &[(1, LoseAnswer), (1, Timeout), (1, FailOver)]))
-            .kills(&["TXN-19", "TXN-20"]),
+            .kills(&["txn-keeps-id-after-last-epoch", "txn-last-markers-have-next-id"]),
         Scenario::new("m5-v1-late-batch", model(1, 1, 0, &[(1, GiveUp), (1, Duplicate), (1, Elect), (1, LateMarker)]))
-            .kills(&["TXN-08", "TXN-32"]),
+            .kills(&["txn-marker-during-verification-goes-unnoticed", "txn-counts-verification-of-old-leader-epoch"]),
         Scenario::new("m5-v1-zombie", model(1, 2, 32765, &[(1, Successor), (1, FailOver)]))
-            .kills(&["TXN-old-coordinator"]),
+            .kills(&["txn-takes-marker-of-replaced-coordinator"]),
         Scenario::new("m5-full", model(2, 2, 0, &[(1, Successor), (1, FailOver), (1, Duplicate)])).by_walks(500),
         Scenario::new("m5-walks", model(2, 4, 32764, EVERYTHING)).by_walks(3_000),
     ]

@@ -12,7 +12,7 @@ use env::{Clock, Either, Env, race};
 use flow::permit::{FairSemaphore, NO_CLIENT};
 use shard::{Produce, Shards, first_batches, place_among};
 use storage::LogConfig;
-use types::{Mono, TopicPartition, mutant, sometimes};
+use types::{Mono, TopicPartition, sometimes};
 
 /// The pools are in so many lists, each with its own lock.
 const LISTS: usize = 64;
@@ -52,7 +52,7 @@ impl Credits {
         }
         let pool = self.pool(produce.partition);
         produce.credit = pool.try_acquire(NO_CLIENT, bytes);
-        produce.credit.is_some() || mutant!("OWN-overload")
+        produce.credit.is_some()
     }
 
     fn price(&self, env: &impl Env, produce: &Produce) -> u32 {
@@ -95,10 +95,8 @@ pub(crate) async fn send_with_credit<E: Env>(
         sometimes!(Uncommon: "a batch waits for credit");
         let timeout_ms = i64::from(produce.timeout_ms);
         // Few batches should be appended after their client has given up.
-        let mut deadline = began.after_ms((timeout_ms / 2).clamp(0, PATIENCE_MS));
-        if !mutant!("OWN-overload/b") {
-            deadline = deadline.max(waiting_since.after_ms(PATIENCE_MS_MIN));
-        }
+        let half_timeout = began.after_ms((timeout_ms / 2).clamp(0, PATIENCE_MS));
+        let deadline = half_timeout.max(waiting_since.after_ms(PATIENCE_MS_MIN));
         let bytes = credits.price(env, &produce).max(1);
         let pool = credits.pool(produce.partition);
         let credit = async move { pool.acquire(NO_CLIENT, bytes).await };

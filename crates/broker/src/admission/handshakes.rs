@@ -11,7 +11,6 @@ use env::{Clock, Connection, Either, Env, Network, race};
 use flow::permit::FairSemaphore;
 use security::Principal;
 use tokio::io::AsyncReadExt;
-use types::mutant;
 
 use super::patience::Patience;
 
@@ -51,7 +50,7 @@ impl Handshakes {
             &patience.admission.cluster.env,
             patience.limit_ms(HANDSHAKE_MS),
         );
-        let (accepted_at, mut is_first) = (env.clock().mono(), !mutant!("TLS-crowd"));
+        let (accepted_at, mut is_first) = (env.clock().mono(), true);
         let turn = move || {
             // Patience is for slow clients. One that waits here for long has probably left.
             let since = match patience.lasts(accepted_at, None) {

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use env::{Clock, Either, Env, race};
 use flow::memory::Memory;
 use flow::wait::pause;
-use types::{Mono, mutant};
+use types::Mono;
 
 use super::Admission;
 
@@ -36,10 +36,9 @@ impl<E: Env> Patience<'_, E> {
             && admission.per_address.of(self.client)
                 <= admission.connections_max_of(self.client) / 2
             && pool.is_none_or(Memory::is_mostly_free);
-        (has_room || mutant!("WIR-patience/b"))
+        has_room
             && admission.cluster.env.clock().mono()
                 < began.after_ms(limits.connection_idle_ms_max.min(MS_MAX))
-            && !mutant!("WIR-patience")
     }
 
     /// The short limit for a handshake or a login.

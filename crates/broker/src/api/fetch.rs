@@ -23,7 +23,6 @@ use shard::{FetchAnswer, FetchPartition, Isolation, NextTurn, Read, Requester};
 use tokio::sync::oneshot;
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionIndex, TopicPartition, Uuid,
-    mutant,
 };
 
 use self::long_poll::Poll;
@@ -177,13 +176,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
                 .counters
                 .sent_to_consumer(&context.image(), &response),
         }
-        if bytes > quota_bytes_max && mutant!("WIR-03") {
-            response.responses.clear();
-        }
         response.throttle_time_ms = meter.spend(quota::Kind::Fetch, bytes as f64);
-        if response.throttle_time_ms > 0 && mutant!("WIR-05") {
-            meter.wait().await;
-        }
         match to.frame(&response) {
             Outcome::Frame(chunks) => Outcome::Held(chunks, held),
             other => other,
@@ -334,7 +327,7 @@ impl<E: Env> Poll<E> {
     ) -> FetchResponse {
         let (reader, bytes_max) = (&self.context.reader, self.bytes_max + self.overdraft);
         let mut reads = reader.read_fetch(&mut answers, next_turn, bytes_max).await;
-        if matches!(self.requester, Requester::Consumer { .. }) && !mutant!("REP-stale-range") {
+        if matches!(self.requester, Requester::Consumer { .. }) {
             self.refuse_stale_ranges(&mut answers).await;
         }
         let mut hints = LeaderHints::new(&self.context, self.listener);

@@ -14,7 +14,7 @@ use protocol::{ListOffsetsRequest, ListOffsetsResponse};
 use shard::{
     FoundOffset, Isolation, OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage,
 };
-use types::{ErrorCode, LeaderEpoch, PartitionIndex, TimestampMs, TopicPartition, mutant};
+use types::{ErrorCode, LeaderEpoch, PartitionIndex, TimestampMs, TopicPartition};
 
 use super::ask_owners::{Asked, ask_owners};
 use super::{Call, epoch_if_known};
@@ -99,7 +99,6 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
     }
     let is_search = |query: &mut OffsetQuery| {
         matches!(query.spec, OffsetSpec::At(_) | OffsetSpec::MaxTimestamp)
-            && !mutant!("OWN-searches")
     };
     let (tiered, local): (Vec<_>, Vec<_>) =
         (queries.extract_if(.., is_search)).partition(|it| image.head(it.partition).is_some());
@@ -109,9 +108,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
     let (to, context, client) = (call.to, call.context.clone(), call.peer.addr.ip());
     // The answer must include what earlier answers acknowledge. Other clients ask at once, so that
     // their requests wait for syncs at the same time.
-    let early = match !call.peer.has_produced || mutant!("WIR-early-end") {
-        true => Some(ask(&context, std::mem::take(&mut queries)).await),
-        false => None,
+    let early = match call.peer.has_produced {
+        true => None,
+        false => Some(ask(&context, std::mem::take(&mut queries)).await),
     };
     // A client that does not take its earlier answers must not hold a permit to search.
     Reply::InTurn(Box::pin(async move {
@@ -120,9 +119,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             None => ask(&context, queries).await,
         };
         fill(&context, client, &mut response, &places, asked).await;
-        if !mutant!("REP-stale-end") {
-            refuse_stale_ends(&context, &mut response, &ends).await;
-        }
+        refuse_stale_ends(&context, &mut response, &ends).await;
         let admission = &context.admission;
         for (searches, permits) in [
             (local, &admission.searches),
@@ -183,9 +180,7 @@ async fn run_searches<E: Env>(
             ..*it
         })
         .collect();
-    if !mutant!("OWN-searches/b") {
-        ask(context, ends).await.answers(|it| it.index).await;
-    }
+    ask(context, ends).await.answers(|it| it.index).await;
     let permit = permits.acquire(client, 1);
     let permit = within(&context.env, PATIENCE_MS, permit).await;
     if permit.is_none() {
@@ -205,9 +200,6 @@ async fn run_searches<E: Env>(
         rest = others;
         let asked = ask(context, some.to_vec()).await;
         fill(context, client, response, places, asked).await;
-    }
-    if mutant!("OWN-searches/c") {
-        std::mem::forget(permit);
     }
 }
 

@@ -11,7 +11,7 @@ use protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::{MetadataRequest, MetadataResponse, Str};
-use types::{BrokerId, ErrorCode, Uuid, mutant};
+use types::{BrokerId, ErrorCode, Uuid};
 
 use super::Call;
 use super::missing_topics::missing_topics;
@@ -179,9 +179,6 @@ async fn take_turn_with_memory<E: Env>(
 ) -> Result<Permits, Closing> {
     let (context, bytes) = (call.context, call.held.bytes() + bytes);
     let deadline = context.env.clock().mono().after_ms(TURN_WAIT_MS_MAX);
-    if mutant!("OWN-listings") {
-        call.held.grow(bytes).await;
-    }
     let line = match is_named {
         true => &context.admission.named_listings,
         false => &context.admission.listings,

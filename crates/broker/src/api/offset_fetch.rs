@@ -21,7 +21,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchReques
     // A coordinator that is cut off does not know of its successor. With its old offsets, a consumer
     // would process records twice. Only tools ask about several groups.
     if let [only] = &mut parts[..] {
-        only.needs_proof = only.require_stable && !types::mutant!("GRP-deposed");
+        only.needs_proof = only.require_stable;
     }
     for mut part in parts {
         if !named.admit(part.group_id.clone()) {

@@ -168,7 +168,6 @@ async fn step<E: Env>(
         .stream("server nonce", peer.id ^ now.mono.0)
         .fill_bytes(&mut random);
     // Such a challenge has the salt of an unknown user, so no proof fits when the users have come.
-    peer.began_without_users &= !types::mutant!("OWN-2009c2");
     peer.began_without_users |= image.is_none();
     let lacks_users = peer.began_without_users
         && !peer.claims_node

@@ -18,7 +18,7 @@ use protocol::{ShareFetchRequest, ShareFetchResponse, Str};
 use security::quota;
 use share::partition::{Acknowledgements, Demand, Refusal};
 use share::session::{FINAL_EPOCH, INITIAL_EPOCH, Member};
-use types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Uuid, mutant};
+use types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Uuid};
 
 use self::long_poll::Poll;
 use super::Call;
@@ -110,7 +110,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
         let bytes: usize = parts.values().map(|part| part.records.len()).sum();
         let lock_ms = lock_ms(&context.image(), &member);
         // The locks of the new records run while a share coordinator is away.
-        let patience_ms = (bytes > 0 && !mutant!("SHR-patience")).then_some(i64::from(lock_ms) / 4);
+        let patience_ms = (bytes > 0).then_some(i64::from(lock_ms) / 4);
         let acknowledged = outcomes(&context.env, acknowledged, patience_ms).await;
         let mut response = respond(parts, acknowledged, LeaderHints::new(&context, listener));
         (context.telemetry.counters).sent_to_share_consumer(&context.image(), &response);

@@ -17,7 +17,7 @@ use quorum::{History, Publish};
 use shard::{Asked, Install, ShardMap, ShardMessage};
 use storage::Logs;
 use tokio::sync::{mpsc, oneshot};
-use types::{NextOffset, TopicPartition, Uuid, mutant};
+use types::{NextOffset, TopicPartition, Uuid};
 
 use crate::cluster::membership::departures::Departures;
 use crate::cluster::strays;
@@ -65,7 +65,7 @@ impl<D: Disk> Publisher<D> {
         let is_first = self.has_no_image();
         if self.incarnation_id.is_none() {
             self.image.send_replace(new.clone());
-        } else if registered == self.incarnation_id || mutant!("OTT-b") {
+        } else if registered == self.incarnation_id {
             if is_first {
                 strays::sweep(disk, &self.logs, &new, history).await;
                 strays::review_known(&self.logs, &new).await;
@@ -78,8 +78,6 @@ impl<D: Disk> Publisher<D> {
             for shard in self.shards.iter().filter(|_| trims) {
                 let _ = shard.send(ShardMessage::Trim).await;
             }
-        } else if is_first && mutant!("OTT-h") {
-            strays::sweep(disk, &self.logs, &new, history).await;
         }
         self.applied.send_replace(new);
     }
@@ -89,8 +87,6 @@ impl<D: Disk> Publisher<D> {
         let delta = Delta::between(&old, new);
         for change in delta.replicas_of(new.node_id()) {
             match change {
-                ReplicaChange::Remove(it)
-                    if mutant!("OTT-a") && new.topic_by_id(it.topic_id).is_some() => {}
                 ReplicaChange::Remove(partition) => {
                     if let Some(topic) = old.topic_by_id(partition.topic_id) {
                         self.logs.clear_owner(&topic.name, partition);
@@ -111,14 +107,11 @@ impl<D: Disk> Publisher<D> {
                     let is_relied_on = !is_only
                         && registration.directory(me).is_some()
                         && registration.candidates().any(|id| id == me);
-                    let is_known = self.logs.known().presence(partition).is_some()
-                        && !mutant!("OWN-absent-starts-empty");
+                    let is_known = self.logs.known().presence(partition).is_some();
                     let lacks_directory = new.lacks_directory(&registration, me);
                     // An only replica stays without a log until an operator accepts the loss.
                     let is_awaited = is_only && lacks_directory && !registration.has_leader();
-                    let is_trusted = (is_relied_on || is_known)
-                        && !(registration.last_known_elr.contains(&me) && mutant!("OWN-30"))
-                        && !lacks_directory;
+                    let is_trusted = (is_relied_on || is_known) && !lacks_directory;
                     self.shard_map.fix(|| new.brokers().count());
                     self.logs.set_owner(&topic.name, partition);
                     let install = Install {

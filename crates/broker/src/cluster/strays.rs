@@ -93,9 +93,6 @@ async fn is_owned<D: Disk>(
         Uuid::METADATA_TOPIC
     } else {
         let topic = image.topic(&dir.topic).filter(|topic| {
-            if types::mutant!("STO-47") {
-                return false;
-            }
             let registration = topic.partition(dir.partition.0);
             registration.is_some_and(|partition| partition.replicas.contains(&image.node_id()))
         });

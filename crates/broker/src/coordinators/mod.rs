@@ -98,7 +98,7 @@ impl<E: Env> Coordinators<E> {
             return Vec::new();
         };
         (topic.partitions.iter())
-            .filter(|(_, it)| it.leader == self.cluster.config.node_id || types::mutant!("OTT-j"))
+            .filter(|(_, it)| it.leader == self.cluster.config.node_id)
             .map(|(index, _)| topic.id_of(*index))
             .collect()
     }

@@ -79,10 +79,8 @@ impl Access {
     /// The rights as they are now, for a request that has waited.
     pub fn renewed<E: Env>(&self, guard: &Arc<Guard>, cluster: &ClusterView<E>) -> Access {
         match &self.subject {
-            Some(it) if !types::mutant!("SEC-c") => {
-                Access::new(guard, cluster, &it.identity, self.api, self.needs)
-            }
-            _ => self.clone(),
+            Some(it) => Access::new(guard, cluster, &it.identity, self.api, self.needs),
+            None => self.clone(),
         }
     }
 

@@ -98,9 +98,7 @@ impl Guard {
         };
         // A late registration of its predecessor can replace its own for a moment.
         let is_in_image = image.controllers().any(|it| it.incarnation_id == id);
-        self.is_registered.fetch_or(is_in_image, Ordering::Relaxed)
-            || is_in_image
-            || types::mutant!("SEC-i")
+        self.is_registered.fetch_or(is_in_image, Ordering::Relaxed) || is_in_image
     }
 }
 

@@ -187,10 +187,7 @@ impl Throttle {
     /// Whether an answer can tell the wait that this request takes over. Older consumers do not wait by
     /// themselves (KIP-219).
     pub fn can_announce(&self, api: ApiKey, version: i16) -> bool {
-        api == ApiKey::FETCH
-            && version >= 8
-            && !self.has_inherited[Kind::Fetch as usize]
-            && !types::mutant!("SEC-muted/c")
+        api == ApiKey::FETCH && version >= 8 && !self.has_inherited[Kind::Fetch as usize]
     }
 }
 
@@ -238,9 +235,7 @@ impl<E: Env> Meter<E> {
             _ => &[Kind::RequestTime],
         };
         for kind in kinds {
-            if !std::mem::replace(&mut throttle.has_inherited[*kind as usize], true)
-                && !types::mutant!("SEC-h")
-            {
+            if !std::mem::replace(&mut throttle.has_inherited[*kind as usize], true) {
                 meter.spend(*kind, 0.0);
             }
         }
@@ -249,7 +244,7 @@ impl<E: Env> Meter<E> {
 
     /// `None` if the connection is not muted now.
     pub fn muted_until(&self) -> Option<Mono> {
-        let it = self.0.as_ref().filter(|_| !types::mutant!("SEC-g"))?;
+        let it = self.0.as_ref()?;
         Some(Mono(it.muted_until.load(Ordering::Relaxed)))
             .filter(|until| *until > it.cluster.env.clock().mono())
     }

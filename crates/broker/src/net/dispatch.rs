@@ -12,7 +12,6 @@ use flow::wait::within;
 use futures_util::future::BoxFuture;
 use protocol::frame::decode_request_header;
 use protocol::{ApiKey, Message, Reader, Request};
-use types::mutant;
 
 use crate::api::{self, Call};
 use crate::config::BrokerConfig;
@@ -327,9 +326,6 @@ pub(crate) async fn dispatch<E: Env>(
             return to.now(&protocol::FetchResponse::default());
         }
     };
-    if mutant!("SEC-muted") {
-        meter.wait().await;
-    }
     to.throttle_time_ms = meter.settle_request_time();
     api::delegation_tokens::wait_for_turn(context, peer, key).await;
     // A client can make these waits long. Its session and its rights count as they are now.

@@ -12,7 +12,7 @@ use metadata::Image;
 use protocol::ApiKey;
 use protocol::metadata_response::MetadataResponseTopic;
 use shard::Replication;
-use types::{ErrorCode, Mono, mutant};
+use types::{ErrorCode, Mono};
 
 use crate::cluster::membership::neighbours::Neighbours;
 use crate::guard::rejections::{Closing, Reason};
@@ -59,12 +59,12 @@ impl Farewell {
         topics: &mut [MetadataResponseTopic],
     ) -> Result<(), Closing> {
         let contacts = &replication.contacts;
-        if !contacts.lacks_controller(now) || mutant!("REP-cut-off/b") {
+        if !contacts.lacks_controller(now) {
             self.ends_at = None;
             return Ok(());
         }
         let ends_at = self.ends_at;
-        let may_doubt_others = !self.needs_leaders && !self.has_member && !mutant!("REP-cut-off/f");
+        let may_doubt_others = !self.needs_leaders && !self.has_member;
         // A leader that answers as usual has probably not been replaced.
         let silent = neighbours.silent(replication, now, image);
         let is_behind = contacts.has_missed_an_election() || neighbours.have_fenced_me(now, image);
@@ -89,7 +89,7 @@ impl Farewell {
                 if self.needs_leaders {
                     (told.error_code, told.leader_id) = (ErrorCode::LEADER_NOT_AVAILABLE.0, -1);
                     self.ends_at = Some(now);
-                } else if !mutant!("REP-cut-off/e") {
+                } else {
                     self.ends_at = ends_at.or(Some(now.after_ms(PATIENCE_MS)));
                 }
             }

@@ -308,9 +308,6 @@ impl Session {
                 // A follower drops an answer that meets a new start of its log.
                 cached.log_start = -1;
             }
-            if types::mutant!("REP-13") {
-                wanted.current_leader_epoch = -1;
-            }
             cached.wanted = wanted;
             return;
         }

@@ -40,11 +40,7 @@ pub(crate) async fn accept_loop<E: Env>(
         let connection = match listener.accept().await {
             Ok(connection) => connection,
             // The client is gone already. The next connection can be accepted at once.
-            Err(error)
-                if error.kind() == ErrorKind::ConnectionAborted && !types::mutant!("WIR-11") =>
-            {
-                continue;
-            }
+            Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
             Err(error) => {
                 // The process has no descriptors or memory left, until other connections end. The new connection
                 // stays in the backlog.
@@ -76,9 +72,6 @@ pub(crate) async fn accept_loop<E: Env>(
         let must_be_node = free.is_none() && is_for_nodes();
         // To wait for a reserved connection would stop the listener, also for clients within their limits.
         let free = match must_be_node {
-            true if types::mutant!("WIR-reserve") => {
-                Some(admission.node_slots.acquire(peer.ip(), 1).await)
-            }
             true => admission.node_slots.try_acquire(peer.ip(), 1),
             false => free,
         };

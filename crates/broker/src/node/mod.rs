@@ -115,7 +115,7 @@ impl<E: Env> Node<E> {
             .map(|broker| broker.epoch);
         // After a timeout, it still keeps further moves waiting.
         let mut moves_ended = std::pin::pin!(self.context.log_dirs.moves.closing.write());
-        let _no_moves = match config.more_log_dirs.is_empty() || types::mutant!("MOV-stop") {
+        let _no_moves = match config.more_log_dirs.is_empty() {
             true => None,
             false => within(env, patience_ms / 4, &mut moves_ended).await,
         };

@@ -10,7 +10,7 @@ use flow::memory::Held;
 use protocol::{Records, Str};
 use share::partition::{Acquired, Delivery, Demand, LogRead, Refusal};
 use tokio::sync::Notify;
-use types::{Mono, Offset, TopicPartition, mutant};
+use types::{Mono, Offset, TopicPartition};
 
 pub(crate) struct Basket {
     pub member: Str,
@@ -156,7 +156,7 @@ impl Content {
         }
         let used = self.request_bytes + self.bytes;
         let most = read.bytes().min(self.demand.bytes_max).max(first);
-        if self.held.try_grow_for_records(used + most) || mutant!("OWN-unread/c") {
+        if self.held.try_grow_for_records(used + most) {
             return Some(most);
         }
         self.missing_bytes = (self.bytes == 0).then_some(used + most);
@@ -164,9 +164,6 @@ impl Content {
     }
 
     fn add(&mut self, partition: TopicPartition, read: &LogRead, acquired: Acquired) {
-        if mutant!("SHR-basket") {
-            self.parts.retain(|it, _| *it == partition);
-        }
         let part = self.parts.entry(partition).or_default();
         for batch in acquired.batches.iter().map(|place| &read.batches[*place]) {
             if part.last_batch.replace(batch.offsets.start) != Some(batch.offsets.start) {

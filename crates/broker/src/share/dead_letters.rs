@@ -25,7 +25,7 @@ use share::{Cause, ShareKey};
 use tokio::sync::{Semaphore, oneshot};
 use types::{
     BrokerId, ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, Uuid,
-    knob, mutant,
+    knob,
 };
 
 use super::log::{Found, Log, READ_BYTES};
@@ -255,9 +255,6 @@ impl Writer {
                 own.start = gone_end;
             }
             for offset in own {
-                if let Some(next) = records.peek_mut().filter(|_| mutant!("SHR-copy")) {
-                    next.offset = Offset(offset);
-                }
                 while records.next_if(|it| it.offset.0 < offset).is_some() {}
                 let record = records.next_if(|it| it.offset.0 == offset);
                 if !self.add(

@@ -28,7 +28,7 @@ use share::{DeliveryState, Notes, ShareKey, Writer};
 use state_machine::Grace;
 use storage::write::log_driver::next_job;
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, knob, mutant};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, knob};
 
 use self::fetches::{Fetches, ReadDone};
 use self::losses::LossLog;
@@ -194,7 +194,7 @@ impl<E: Env> Task<E> {
                     return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
                 }
                 Either3::First(Err(_)) => {
-                    self.services.shares.lock().is_stopping = !types::mutant!("SHR-stopping");
+                    self.services.shares.lock().is_stopping = true;
                     return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
                 }
                 Either3::Second(done) => self.finish(done)?,
@@ -252,7 +252,7 @@ impl<E: Env> Task<E> {
                 }
                 self.fetches.add(waiter);
                 self.is_fetched = true;
-                if is_first && !mutant!("SHR-reset") {
+                if is_first {
                     self.look_for_reset();
                 }
             }
@@ -327,7 +327,6 @@ impl<E: Env> Task<E> {
                 }
                 self.load(RELOAD_MS);
             }
-            Done::DeadLetters(Err(_)) if mutant!("SHR-stuck") => {}
             Done::DeadLetters(result) => {
                 let end = *result.as_ref().unwrap_or(&NextOffset(0));
                 self.report(result.err());
@@ -436,9 +435,7 @@ impl<E: Env> Task<E> {
     fn load(&mut self, pause_ms: i64) {
         self.old_core = self.core.take().or(self.old_core.take());
         self.replies.clear();
-        if !mutant!("SHR-jobs") {
-            self.jobs.clear();
-        }
+        self.jobs.clear();
         self.fetches.forget_log();
         (self.fetches.is_reading, self.visits.is_reading) = (false, false);
         let (services, key) = (self.services.clone(), self.key.clone());
@@ -454,17 +451,14 @@ impl<E: Env> Task<E> {
         let (topic, epoch) = led_here(&image, &self.key.partition)?;
         // If an epoch lies between the two, another node may have led and changed the state.
         let known = self.leader_epoch.replace(epoch);
-        if known.is_some_and(|it| epoch.0 > it.0 + 1) && !mutant!("SHR-epoch") {
+        if known.is_some_and(|it| epoch.0 > it.0 + 1) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let group = GroupSettings {
             image: &image,
             group_id: &self.key.group_id,
         };
-        let (settings, mut isolation) = (group.for_topic(&topic.config), group.isolation());
-        if mutant!("SHR-isolation") {
-            isolation = Isolation::Uncommitted;
-        }
+        let (settings, isolation) = (group.for_topic(&topic.config), group.isolation());
         if (&settings, isolation) != (&self.settings, self.isolation) {
             (self.settings, self.isolation) = (settings.clone(), isolation);
             self.fetches.forget_log();

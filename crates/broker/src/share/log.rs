@@ -13,7 +13,7 @@ use shard::{
 };
 use share::partition::AbortedTransaction;
 use tokio::sync::oneshot;
-use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, mutant};
+use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use crate::share::services::ShareServices;
 
@@ -92,8 +92,7 @@ impl<E: Env> Log<'_, E> {
                 return Err(self.for_client(error));
             }
         };
-        let aborted = read.aborted.iter().filter(|_| !mutant!("SHR-aborted"));
-        let aborted = aborted.map(|it| AbortedTransaction {
+        let aborted = read.aborted.iter().map(|it| AbortedTransaction {
             producer_id: it.producer_id,
             offsets: it.first_offset..it.last_offset,
         });

@@ -30,7 +30,7 @@ pub(crate) trait StateMessage: Request + Send + Sync + 'static {
 
 /// Monitors ask about all groups at once. A coordinator that cannot commit must not hold up the others.
 fn lane_of_summary(api: ApiKey, key: &ShareKey, image: &Image) -> Option<i32> {
-    if api != ApiKey::READ_SHARE_GROUP_STATE_SUMMARY || types::mutant!("SHR-summaries") {
+    if api != ApiKey::READ_SHARE_GROUP_STATE_SUMMARY {
         return None;
     }
     let coordinator = partition_of(image, SHARE_STATE_TOPIC, &key.to_string());

@@ -51,7 +51,6 @@ mod many_rules;
 mod memory;
 mod metadata_damage;
 mod monitors;
-mod mutants;
 mod neighbours;
 mod old_dirs;
 mod old_disks;
@@ -62,6 +61,8 @@ mod opening;
 mod overload;
 mod patience;
 mod pauses;
+#[cfg(planted)]
+mod planted;
 mod queue_losses;
 mod queues;
 mod quorum;

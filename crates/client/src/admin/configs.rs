@@ -157,10 +157,7 @@ impl<E: Env> Admin<E> {
                 validate_only,
             };
             // A try without an answer can still arrive, and undo the caller's next change.
-            let repeat = match types::mutant!("OWN-19b71") {
-                true => Repeat::Always,
-                false => Repeat::WhenNotDone,
-            };
+            let repeat = Repeat::WhenNotDone;
             let check = |r: &protocol::IncrementalAlterConfigsResponse| {
                 controller_moved(r.responses.iter().map(|t| t.error_code))
             };

@@ -38,7 +38,7 @@ use env::{Clock, Either, Env, Spawner, race};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::FetchResponse;
-use types::{LeaderEpoch, Mono, Offset, Uuid, mutant};
+use types::{LeaderEpoch, Mono, Offset, Uuid};
 
 use crate::cluster::{Cluster, QUIET_TRIES};
 use crate::errands::Errands;
@@ -373,11 +373,6 @@ impl<E: Env> Consumer<E> {
     /// position is not known yet.
     #[must_use]
     pub fn position(&self, at: &TopicPartition) -> Option<(Offset, Option<LeaderEpoch>)> {
-        if mutant!("GRP-22")
-            && let Some((end, _)) = self.partitions.get(at)?.buffer.end()
-        {
-            return Some((end, None));
-        }
         match self.partitions.get(at)?.start {
             Start::Offset(offset, epoch) => Some((offset, epoch)),
             Start::Place(_) => None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use env::Env;
 use protocol::Records;
 use protocol::fetch_response::PartitionData;
-use types::{ErrorCode, Offset, mutant, sometimes};
+use types::{ErrorCode, Offset, sometimes};
 
 use super::decode::{Reading, position, visit};
 use super::{Asked, Consumer, Fetched, LogState, Reset, Start};
@@ -122,7 +122,7 @@ impl<E: Env> Consumer<E> {
         if is_replaced {
             return self.topic_replaced(at);
         }
-        if refuses_position && asked.is_leader_outdated && !mutant!("OWN-7a62e") {
+        if refuses_position && asked.is_leader_outdated {
             sometimes!(Rare: "a consumer doubts out of range of an old leader");
             // Its log lacks what its successor has committed. A reset would repeat or skip records.
             code = ErrorCode::UNKNOWN_LEADER_EPOCH;
@@ -173,7 +173,7 @@ impl<E: Env> Consumer<E> {
             }
             return self.seek(at, Start::Offset(end, None));
         }
-        if data.preferred_read_replica >= 0 && !mutant!("OTT-n") {
+        if data.preferred_read_replica >= 0 {
             sometimes!(Uncommon: "a consumer is sent to a follower");
             let until = self
                 .cluster

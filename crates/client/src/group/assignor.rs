@@ -12,7 +12,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Str;
-use types::mutant;
 
 use crate::metadata::TopicPartition;
 
@@ -150,11 +149,7 @@ fn owners(members: &[&Member], topics: &BTreeMap<Str, i32>) -> BTreeMap<TopicPar
     let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
     for (i, member) in members.iter().enumerate() {
         for at in &member.owned {
-            let generation = if mutant!("GRP-24") {
-                0
-            } else {
-                member.generation
-            };
+            let generation = member.generation;
             match claims.get_mut(at) {
                 Some((best, _)) if *best > generation => {}
                 Some((best, owner)) if *best == generation => *owner = None,

@@ -16,7 +16,7 @@ use protocol::sync_group_request::SyncGroupRequestAssignment;
 use protocol::{
     JoinGroupRequest, JoinGroupResponse, MetadataResponse, Str, SyncGroupRequest, SyncGroupResponse,
 };
-use types::{ErrorCode, Mono, mutant};
+use types::{ErrorCode, Mono};
 
 use super::assignor::Member;
 use super::heartbeat::{self, Beat, Heartbeat};
@@ -148,11 +148,7 @@ impl<E: Env> GroupConsumer<E> {
     /// The subscription that is sent when joining: topics and owned partitions.
     fn subscription_data(&self) -> Result<Bytes> {
         // Use the generation of the assignment, not a newer one without an assignment.
-        let generation = if mutant!("GRP-24/b") {
-            self.classic.generation
-        } else {
-            self.classic.owned_generation
-        };
+        let generation = self.classic.owned_generation;
         encode_subscription(&self.interest.topics, &self.owned(), generation)
     }
 
@@ -239,7 +235,7 @@ impl<E: Env> GroupConsumer<E> {
             self.classic.generation.saturating_add(1),
         ];
         let has_missed = self.classic.generation >= 0 && !known.contains(&response.generation_id);
-        if has_missed && !mutant!("GRP-24/b") {
+        if has_missed {
             // The group formed a generation without this member, and others may have got its
             // partitions.
             self.classic.claimed = set_of(self.owned());
@@ -544,12 +540,12 @@ mod tests {
         assert!(!member.classic.rejoin);
     }
 
-    /// The tests find the planted bug.
+    #[cfg(planted)]
     #[test]
-    fn each_planted_bug_shows() {
-        types::mutants::activate_in_thread(Some("GRP-24/b"));
-        let wrong = claimed();
-        types::mutants::activate_in_thread(None);
-        assert_eq!((wrong, claimed()), (4, 3));
+    fn the_planted_bug_shows() {
+        assert_eq!(
+            switches::with("client-claims-with-newer-generation", claimed),
+            4
+        );
     }
 }

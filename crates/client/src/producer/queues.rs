@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Bytes, BytesMut};
 use records::layout::{CRC_AT, compute_crc};
 use records::{BatchBuilder, BatchHeader, Codec};
-use types::{ErrorCode, Mono, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant};
+use types::{ErrorCode, Mono, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use super::delivery::{Fate, Waiters};
 use super::{Accepted, Acks, Delivery, DeliveryError, Failure, ProducerOptions};
@@ -408,16 +408,7 @@ impl Queues {
             // This error follows from the failure of an earlier batch. Without an earlier failure,
             // the log differs from what this producer expects, and the caller must know.
             let earlier = |b: &Batch| b.number < number;
-            let follows = queue.broken
-                || queue.in_flight.iter().any(earlier)
-                || queue.ready.iter().any(earlier);
-            if mutant!("TXN-28") && !follows {
-                queue.broken = true;
-                batch.maybe_written = false;
-                true
-            } else {
-                follows
-            }
+            queue.broken || queue.in_flight.iter().any(earlier) || queue.ready.iter().any(earlier)
         } else {
             error.is_retriable() && !(acks == Acks::None && batch.maybe_written)
         };
@@ -559,11 +550,7 @@ impl Queue {
     }
 
     fn requeue(&mut self, batch: Batch) {
-        let at = if mutant!("TXN-25") {
-            self.ready.len()
-        } else {
-            self.ready.partition_point(|b| b.number < batch.number)
-        };
+        let at = self.ready.partition_point(|b| b.number < batch.number);
         self.ready.insert(at, batch);
     }
 
@@ -585,9 +572,7 @@ impl Queue {
                 .or(Some((id, epoch))),
             None => None,
         };
-        if !mutant!("TXN-44") {
-            self.next_sequence = 0;
-        }
+        self.next_sequence = 0;
         let mut failed = 0;
         for mut batch in std::mem::take(&mut self.ready) {
             if batch.maybe_written {

@@ -377,11 +377,11 @@ proptest! {
 }
 
 /// The tests find the planted bugs of this file.
+#[cfg(planted)]
 #[test]
 fn each_planted_bug_shows() {
     use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
-    let survives = |mutant: Option<&str>| {
-        types::mutants::activate_in_thread(mutant);
+    let survives = || {
         let config = ProptestConfig {
             failure_persistence: None,
             max_shrink_iters: 0,
@@ -390,12 +390,15 @@ fn each_planted_bug_shows() {
         let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
         let mut runner = TestRunner::new_with_rng(config, rng);
         let result = runner.run(&random_moves(), |moves| random_faults(&moves));
-        types::mutants::activate_in_thread(None);
         result.is_ok()
     };
-    assert!(survives(None));
-    for mutant in ["TXN-25", "TXN-28", "TXN-44"] {
-        assert!(!survives(Some(mutant)), "{mutant}");
+    assert!(survives());
+    for bug in [
+        "client-requeues-retry-at-the-end",
+        "producer-refuses-duplicate-in-flight",
+        "client-keeps-sequence-in-new-epoch",
+    ] {
+        assert!(!switches::with(bug, survives), "{bug}");
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use env::{Clock, Either, Env, Spawner, race, watch};
 use tokio::sync::{mpsc, oneshot};
-use types::mutant;
 
 use super::{Shared, State};
 use crate::admin::NewTopic;
@@ -90,10 +89,7 @@ fn apply<S: State>(state: &mut S, records: &[ConsumerRecord]) {
 
 fn consumer<E: Env>(client: &Client<E>, at: &TopicPartition) -> Consumer<E> {
     let options = ConsumerOptions {
-        isolation: match mutant!("table-reads-aborted-records") {
-            true => Isolation::ReadUncommitted,
-            false => Isolation::ReadCommitted,
-        },
+        isolation: Isolation::ReadCommitted,
         reset: Reset::Fail,
         poll_records_max: usize::MAX,
         ..ConsumerOptions::default()
@@ -157,10 +153,7 @@ pub(super) async fn ends<E: Env, S>(
 }
 
 async fn high_watermark<E: Env>(cluster: &mut Cluster<E>, at: &TopicPartition) -> Result<Offset> {
-    let isolation = match mutant!("table-reads-only-to-the-last-stable-offset") {
-        true => Isolation::ReadCommitted,
-        false => Isolation::ReadUncommitted,
-    };
+    let isolation = Isolation::ReadUncommitted;
     cluster.require_current_offsets();
     let places = BTreeMap::from([(at.clone(), OffsetSpec::Latest)]);
     let deadline = cluster.deadline();

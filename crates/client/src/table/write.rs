@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use env::{Clock, Entropy, Env};
 use rand_core::Rng;
-use types::{Mono, mutant};
+use types::Mono;
 
 use super::{Entry, State, Table, TableError, TableOptions};
 use crate::admin::Resource;
@@ -136,9 +136,7 @@ impl<E: Env, S: State> Table<E, S> {
                 }
             };
             let transaction = producer.begin().await.map_err(cause)?;
-            if !mutant!("table-decides-before-it-has-read-to-the-end") {
-                self.read_to_end().await?;
-            }
+            self.read_to_end().await?;
             let (entries, result) = decide().await;
             let mut last = None;
             for Entry { key, value } in entries {
@@ -163,7 +161,6 @@ impl<E: Env, S: State> Table<E, S> {
             Ok(Err(TransactionError::Unknown(error))) | Err(error) => {
                 return Err(TableError::Unknown(error));
             }
-            Ok(Err(_)) if mutant!("table-acknowledges-a-fenced-write") => {}
             Ok(Err(error)) => return Err(TableError::NotDone(cause(error))),
         }
         let offset = last.await.ok().and_then(|delivered| delivered.offset);

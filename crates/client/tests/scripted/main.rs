@@ -4,11 +4,11 @@
 mod broker;
 mod connection;
 mod moved_coordinator;
-mod mutants;
 mod oauth;
 mod old_leader;
 mod one_partition_broken;
 mod poll_interval;
+mod promises;
 mod quota;
 mod several_brokers;
 mod slow_broker;

@@ -149,16 +149,6 @@ fn check(seed: u64) -> Result<(), Violation> {
     Ok(())
 }
 
-fn assert_found(bug: &str, detail: &str) {
-    types::mutants::activate_in_thread(Some(bug));
-    // The schedule decides which of its effects a bug shows first.
-    let mut found = (0..40).filter_map(|seed| check(seed).err());
-    assert!(
-        found.any(|it| it.invariant == "CO3" && it.detail.contains(detail)),
-        "no seed finds {bug}"
-    );
-}
-
 #[test]
 fn each_record_is_stored_once() {
     let is_long = std::env::var("OTTLA_TESTS").is_ok_and(|it| it == "all");
@@ -169,20 +159,35 @@ fn each_record_is_stored_once() {
     );
 }
 
-#[test]
-fn an_upload_without_an_announcement_breaks_co3() {
-    assert_found("connect-objects-uploads-without-an-announcement", "twice");
-}
+#[cfg(planted)]
+mod planted {
+    use super::check;
 
-#[test]
-fn an_ignored_announcement_breaks_co3() {
-    assert_found("connect-objects-ignores-an-announced-range", "twice");
-}
+    fn assert_found(bug: &str, detail: &str) {
+        // The schedule decides which of its effects a bug shows first.
+        let mut found = (0..40).filter_map(|seed| check(seed).err());
+        assert!(
+            switches::with(bug, || found
+                .any(|it| it.invariant == "CO3" && it.detail.contains(detail))),
+            "no seed finds {bug}"
+        );
+    }
 
-#[test]
-fn a_commit_before_the_upload_breaks_co3() {
-    assert_found(
-        "connect-objects-commits-the-end-before-the-upload",
-        "before it was stored",
-    );
+    #[test]
+    fn an_upload_without_an_announcement_breaks_co3() {
+        assert_found("connect-objects-uploads-without-an-announcement", "twice");
+    }
+
+    #[test]
+    fn an_ignored_announcement_breaks_co3() {
+        assert_found("connect-objects-ignores-an-announced-range", "twice");
+    }
+
+    #[test]
+    fn a_commit_before_the_upload_breaks_co3() {
+        assert_found(
+            "connect-objects-commits-the-end-before-the-upload",
+            "before it was stored",
+        );
+    }
 }

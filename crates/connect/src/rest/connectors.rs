@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use env::Env;
 use serde::Deserialize;
-use types::mutant;
 
 use super::{Handled, Object, Query, Response, apply, find, not_found, parse, status};
 use crate::plan::{Author, Layout, Plan, claims, secret_files, secrets};
@@ -156,7 +155,7 @@ async fn store<E: Env>(
                 let old = configs.connectors.get(name);
                 let is_as_seen = old.map(|it| (&it.config, &it.seal))
                     == seen.as_ref().map(|it| (&it.config, &it.seal));
-                if !is_as_seen && !mutant!("connect-change-overwrites-a-concurrent-one") {
+                if !is_as_seen {
                     return (Vec::new(), None);
                 }
                 if let Some(old) = old.filter(|it| is_same && it.task_count == new.task_count) {

@@ -18,7 +18,6 @@ use client::table::TableError;
 use env::Env;
 use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
-use types::mutant;
 
 use crate::store::{Stored, Target};
 use crate::worker::Shared;
@@ -252,9 +251,7 @@ async fn health<E: Env>(shared: &Shared<E>) -> Handled {
 
 /// A connector, with every change that was acknowledged before this call.
 async fn find<E: Env>(shared: &Shared<E>, name: &str) -> Handled<Option<Arc<Stored>>> {
-    if !mutant!("connect-responds-with-a-stale-config") {
-        shared.configs.catch_up().await?;
-    }
+    shared.configs.catch_up().await?;
     Ok(shared.configs.read(|it| it.connectors.get(name).cloned()))
 }
 

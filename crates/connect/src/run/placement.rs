@@ -8,7 +8,6 @@ use std::time::Duration;
 use client::admin::NewTopic;
 use client::{Assignor, GroupConsumer, Polled};
 use env::{Clock, Either, Env, race, watch};
-use types::mutant;
 
 use super::Stop;
 use crate::TopicPartition;
@@ -101,7 +100,6 @@ async fn take_part<E: Env>(
                     member.consumer().pause(at, true)?;
                 }
             }
-            Polled::Revoked(_) if mutant!("connect-worker-keeps-revoked-slots") => {}
             Polled::Revoked(partitions) | Polled::Lost(partitions) => {
                 assigned &= !Slots::bits(&partitions)
             }

@@ -14,7 +14,6 @@ use env::{Clock, Either, Env, Spawner, race};
 use futures_util::future::BoxFuture;
 use text::pattern::Pattern;
 use tokio::sync::{mpsc, oneshot};
-use types::mutant;
 
 use super::continuity::Continuity;
 use super::dead_letters::{self, DeadLetters, Original};
@@ -530,9 +529,6 @@ impl<E: Env> Runner<'_, E> {
             .collect();
         if self.kind.commits == Commits::BySink {
             positions.clear();
-        }
-        if mutant!("connect-sink-commits-before-it-flushes") {
-            self.commit(std::mem::take(&mut positions)).await?;
         }
         self.serve(&mut instance.requests, instance.sink.make_durable(reason))
             .await?;

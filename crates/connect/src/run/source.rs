@@ -17,7 +17,6 @@ use std::sync::Mutex;
 use client::{Client, Codec, ErrorCode, ProducerRecord, TransactionError, TransactionalProducer};
 use env::{Clock, Either, Env, Spawner, race};
 use tokio::sync::mpsc;
-use types::mutant;
 
 use super::dead_letters::{self, DeadLetters, Original};
 use super::progress::Counts;
@@ -56,12 +55,10 @@ pub(super) async fn run<E: Env>(
     let shared = &*task.shared;
     let client = client(shared, plan.context.settings());
     let start = async {
-        let early = mutant!("connect-source-reads-offsets-before-it-fences")
-            .then(|| shared.offsets.read(|it| it.of(&task.id.connector)));
         let Some(producer) = take_over(shared, &client, &task.id, &task.stored).await? else {
             return std::future::pending().await;
         };
-        let offsets = early.unwrap_or_else(|| shared.offsets.read(|it| it.of(&task.id.connector)));
+        let offsets = shared.offsets.read(|it| it.of(&task.id.connector));
         Ok::<_, Error>((producer, (kind.open)(plan.context.clone(), &offsets).await?))
     };
     let Either::First(started) = race(start, task.stop.due()).await else {
@@ -122,9 +119,7 @@ pub(crate) async fn take_over<E: Env>(
         }
         let mut admin = shared.client.admin();
         for task in 0..set.count {
-            if shared.configs.read(|it| it.task_set(name)).fenced_before >= stored.version
-                || mutant!("connect-source-does-not-fence-the-previous-tasks")
-            {
+            if shared.configs.read(|it| it.task_set(name)).fenced_before >= stored.version {
                 break;
             }
             admin
@@ -180,9 +175,6 @@ async fn poll<E: Env>(
     while !task.stop.is_due() {
         tell(source, committed).await?;
         let converted = converter.convert(source.next_batch().await?).await?;
-        if mutant!("connect-source-is-told-of-offsets-before-their-commit") {
-            lock(committed).merge(converted.offsets.clone());
-        }
         let has_news = !converted.records.is_empty() || !converted.offsets.is_empty();
         if has_news && batches.send(converted).await.is_err() {
             break;

@@ -11,7 +11,7 @@ use protocol::{
     OttlaAlterLinkRequest, OttlaAlterLinkResponse, OttlaLinkRecord, ProducerIdsRecord,
     RemoveTopicRecord, Str,
 };
-use types::{ErrorCode, ProducerId, Uuid, Wall, mutant};
+use types::{ErrorCode, ProducerId, Uuid, Wall};
 
 use super::{NOT_DISKLESS, not_now, switch};
 use crate::Controller;
@@ -112,9 +112,7 @@ impl Controller {
             has_failed_over: false,
             expects_topics: false,
         };
-        if self.image.next_producer_id() < ProducerId::UNIQUE_FROM.0
-            && !mutant!("link-keeps-the-producer-ids")
-        {
+        if self.image.next_producer_id() < ProducerId::UNIQUE_FROM.0 {
             let record = ProducerIdsRecord {
                 next_producer_id: range_start(link.id),
                 ..Default::default()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use metadata::TopicImage;
 use metadata::links::{ItemKind, ItemState, Link, Phase, Progress};
 use security::acl::Resource;
-use types::{TopicPartition, Uuid, mutant};
+use types::{TopicPartition, Uuid};
 
 use super::rights::lift_fences;
 use crate::draft::Draft;
@@ -17,13 +17,9 @@ pub(super) fn where_ready(link: Uuid, draft: &mut Draft) {
         return;
     };
     let is_closed = |topic: &TopicImage| {
-        let mut partitions = topic
+        topic
             .linked_partitions()
-            .map(|(_, it)| it.progress.is_closed);
-        match mutant!("link-switches-at-the-first-closed-partition") {
-            true => partitions.any(|it| it),
-            false => partitions.all(|it| it),
-        }
+            .all(|(_, it)| it.progress.is_closed)
     };
     let topics = || image.topics_of_link(link.id);
     let open = topics().filter(|(topic, it)| it.phase != Phase::Copying && !is_closed(topic));
@@ -66,9 +62,7 @@ fn release_groups(link: &Link, draft: &mut Draft) {
     for (group, state) in links.items_of(link.id, ItemKind::Group) {
         let next = match state {
             ItemState::Moved | ItemState::Returning => ItemState::Moved,
-            _ if settled.contains(group) && !mutant!("link-fails-over-with-older-offsets") => {
-                ItemState::Sealed
-            }
+            _ if settled.contains(group) => ItemState::Sealed,
             _ => ItemState::Moved,
         };
         if next != state {

@@ -12,7 +12,7 @@
 use std::cmp::Reverse;
 
 use partition::{Extent, Health};
-use types::{BrokerId, mutant, sometimes};
+use types::{BrokerId, sometimes};
 
 use super::Change;
 
@@ -34,7 +34,6 @@ impl Change<'_> {
             && after.replicas.len() > 1
             && after.isr.len() < self.rules.min_isr(after.replication_factor())
             && !after.uncompared.contains(&id)
-            && !mutant!("REP-old-disk-is-trusted")
         {
             self.after.uncompared.push(id);
         }

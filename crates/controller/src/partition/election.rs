@@ -20,9 +20,7 @@ impl Change<'_> {
             return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE);
         }
         sometimes!(Common: "the preferred replica is elected");
-        if !types::mutant!("CTL-idle-election") {
-            self.after.leader = preferred;
-        }
+        self.after.leader = preferred;
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Changes of the ISR that the leader asks for (KIP-497, KIP-841, KIP-903).
 
-use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, mutant, sometimes};
+use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, sometimes};
 
 use super::Change;
 
@@ -56,7 +56,7 @@ impl Change<'_> {
         } else if leader_epoch < now.leader_epoch {
             sometimes!(Common: "a replaced leader asks the controller for a change");
             Err(ErrorCode::FENCED_LEADER_EPOCH)
-        } else if partition_epoch < now.partition_epoch && !mutant!("CTL-02") {
+        } else if partition_epoch < now.partition_epoch {
             sometimes!(Common: "a change of the ISR has an old partition epoch");
             Err(ErrorCode::INVALID_UPDATE_VERSION)
         } else {
@@ -67,7 +67,6 @@ impl Change<'_> {
     /// What an earlier process of a broker has fetched may be lost.
     fn may_join(&self, id: BrokerId, epoch: i64) -> bool {
         let is_current = self.brokers.0.get(&id).is_some_and(|it| it.epoch == epoch);
-        (is_current || epoch == -1 || mutant!("REP-19"))
-            && (!self.brokers.is_fenced(id) || mutant!("REP-21"))
+        (is_current || epoch == -1) && !self.brokers.is_fenced(id)
     }
 }

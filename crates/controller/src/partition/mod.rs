@@ -24,7 +24,7 @@ use metadata::topic::{DIRECTORY_LOST, NO_LEADER_CHANGE, numbers};
 use metadata::{Durability, PartitionRegistration, TopicConfig};
 use partition::Report;
 use protocol::PartitionChangeRecord;
-use types::{BrokerId, Uuid, mutant, sometimes};
+use types::{BrokerId, Uuid, sometimes};
 
 pub use crate::brokers::{Broker, Brokers, Status};
 pub use comparison::Awaited;
@@ -120,7 +120,7 @@ impl<'a> Change<'a> {
     /// A new process of the broker has registered. `was_clean`: the old one synced all its logs.
     pub fn restarted(&mut self, id: BrokerId, was_clean: bool) {
         let may_lack_records = self.has_ends_in_doubt(id)
-            || !was_clean && self.rules.durability == Durability::Replicated && !mutant!("REP-23");
+            || !was_clean && self.rules.durability == Durability::Replicated;
         if may_lack_records {
             self.doubt(id);
         }
@@ -130,14 +130,10 @@ impl<'a> Change<'a> {
 
     fn has_ends_in_doubt(&self, id: BrokerId) -> bool {
         (self.brokers.0.get(&id)).is_some_and(|it| it.has_ends_in_doubt)
-            && !mutant!("JRN-doubt-is-trusted")
     }
 
     /// A directory of the broker has failed, or the broker has come back without it.
     pub fn lost_a_directory(&mut self, id: BrokerId) {
-        if mutant!("OTT-d") {
-            return self.set_directory(id, self.brokers.directory_for_new(id));
-        }
         if self.after.directory(id).is_none() {
             self.set_directory(id, DIRECTORY_LOST);
         }
@@ -152,7 +148,7 @@ impl<'a> Change<'a> {
     /// The broker is back with one more directory. A sole replica that was too new to be reported
     /// when a directory failed may be there, and no other copy can suffer if it is not.
     pub fn regained_a_directory(&mut self, id: BrokerId) {
-        if self.after.directories == [DIRECTORY_LOST] && !mutant!("OWN-6f") {
+        if self.after.directories == [DIRECTORY_LOST] {
             self.set_directory(id, self.brokers.directory_for_new(id));
         }
     }
@@ -193,17 +189,13 @@ impl<'a> Change<'a> {
     #[must_use]
     pub fn finish(mut self) -> Option<Outcome> {
         let mut isr = self.after.isr.clone();
-        isr.retain(|id| {
-            !self.brokers.is_fenced(*id) || mutant!("REP-21") && !self.before.isr.contains(id)
-        });
+        isr.retain(|id| !self.brokers.is_fenced(*id));
         self.set_isr(isr);
         self.mark_restarted();
         self.refill_empty_isr();
         self.complete_reassignment();
         self.choose_leader();
-        if self.after.isr.len() >= self.rules.min_isr(self.after.replication_factor())
-            && !mutant!("REP-22/kept")
-        {
+        if self.after.isr.len() >= self.rules.min_isr(self.after.replication_factor()) {
             self.after.elr.clear();
             self.after.last_known_elr.clear();
         }
@@ -213,7 +205,7 @@ impl<'a> Change<'a> {
 
     fn outcome(self) -> Option<Outcome> {
         let (before, after) = (self.before, &self.after);
-        let is_renewed = self.needs_leader_epoch && after.has_leader() && !mutant!("CTL-04");
+        let is_renewed = self.needs_leader_epoch && after.has_leader();
         if before == after && !is_renewed && !self.needs_partition_epoch {
             return None;
         }

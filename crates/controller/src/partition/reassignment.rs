@@ -3,7 +3,7 @@
 //! During a reassignment, the replicas are the target followed by those to remove. Nothing is
 //! removed before the new replicas are in the ISR (R15).
 
-use types::{BrokerId, ErrorCode, mutant, sometimes};
+use types::{BrokerId, ErrorCode, sometimes};
 
 use super::Change;
 
@@ -37,8 +37,7 @@ impl Change<'_> {
             || self.after.candidates().all(|id| original.contains(&id));
         // Even a replica that was never in sync has more than those without their logs.
         let has_log = |ids: &[BrokerId]| ids.iter().any(|id| !self.lacks_directory(*id));
-        let removes_last_log =
-            !has_log(&original) && has_log(&self.after.adding_replicas) && !mutant!("OWN-9700a7d");
+        let removes_last_log = !has_log(&original) && has_log(&self.after.adding_replicas);
         if (!is_safe || removes_last_log) && !self.rules.allows_unclean_election {
             sometimes!(Rare: "a reassignment cannot be cancelled safely");
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
@@ -62,8 +61,7 @@ impl Change<'_> {
         // A replica in sync must not make way for one that lags.
         let old = (after.isr.iter()).filter(|id| !after.adding_replicas.contains(id));
         let needed = (old.count().min(target.len())).max(self.rules.min_isr(target.len()));
-        let is_hasty = in_sync > 0 && mutant!("CTL-early-reassignment");
-        if (new.all(|id| is_in_sync(&id)) && in_sync >= needed) || is_hasty {
+        if new.all(|id| is_in_sync(&id)) && in_sync >= needed {
             sometimes!(Common: "a reassignment is complete");
             sometimes!(Common: "a reassignment removes the leader"
                 if !target.contains(&after.leader));

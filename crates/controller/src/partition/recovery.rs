@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use metadata::Durability;
 use metadata::topic::DIRECTORY_LOST;
 use partition::{Extent, Health, Report};
-use types::{BrokerId, ErrorCode, LeaderEpoch, mutant, sometimes};
+use types::{BrokerId, ErrorCode, LeaderEpoch, sometimes};
 
 use super::{Awaited, Change};
 
@@ -35,8 +35,8 @@ impl Change<'_> {
             // It serves what it can.
             _ if !has_successor => {}
             Health::Unusable if report.extent.is_some() => {}
-            Health::Unusable if !mutant!("OTT-forgotten") => self.doubt(sender),
-            Health::Unusable | Health::Damaged => self.disqualify(sender),
+            Health::Unusable => self.doubt(sender),
+            Health::Damaged => self.disqualify(sender),
         }
         // The replica may cut its log, so what it has fetched must not bring it back into the ISR.
         self.needs_leader_epoch |= report.health != Health::Sound;
@@ -71,7 +71,7 @@ impl Change<'_> {
             && !may_stand_in
             && self.rules.durability == Durability::Synced
             && !self.has_ends_in_doubt(id)
-            && (!self.lacks_directory(id) || mutant!("OTT-d/c"));
+            && !self.lacks_directory(id);
         if is_complete {
             sometimes!(Common: "a last known replica is eligible again");
             self.after.last_known_elr.retain(|it| *it != id);
@@ -119,9 +119,7 @@ impl Change<'_> {
         };
         awaited.retain(|id| !self.lacks_directory(*id));
         let is_back = |id: &BrokerId| !self.brokers.is_fenced(*id) && self.extent(*id).is_some();
-        (after.elr.is_empty() || mutant!("REP-23/b"))
-            && awaited.iter().all(is_back)
-            && !awaited.is_empty()
+        after.elr.is_empty() && awaited.iter().all(is_back) && !awaited.is_empty()
     }
 
     /// Whether a running replica cannot show a log that a restart may bring back.
@@ -164,9 +162,8 @@ impl Change<'_> {
                 it.last_epoch,
                 it.log_end,
             );
-            let reach = Reverse((!mutant!("OTT-shorter")).then_some(reach));
             (
-                reach,
+                Reverse(reach),
                 self.lacks_directory(*id),
                 self.reports[id].health,
                 self.brokers.status(*id),

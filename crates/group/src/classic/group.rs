@@ -371,7 +371,7 @@ impl ClassicGroup {
         if let Some(instance_id) = group_instance_id {
             match self.static_members.get(instance_id) {
                 None => return Err(ErrorCode::UNKNOWN_MEMBER_ID),
-                Some(current) if current != member_id && !types::mutant!("GRP-09") => {
+                Some(current) if current != member_id => {
                     return Err(ErrorCode::FENCED_INSTANCE_ID);
                 }
                 Some(_) => {}
@@ -386,8 +386,7 @@ impl ClassicGroup {
     /// Whether this is the current generation, and the member has joined it. A generation is stored only
     /// with its assignment. So an absent member can have the same number from an earlier coordinator.
     pub(super) fn has_joined(&self, member_id: &Str, generation_id: i32) -> bool {
-        generation_id == self.generation_id
-            && (!self.members[member_id].is_absent || types::mutant!("GRP-absent"))
+        generation_id == self.generation_id && !self.members[member_id].is_absent
     }
 
     /// Checks whether an OffsetCommit is allowed.
@@ -409,7 +408,7 @@ impl ClassicGroup {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);
         }
         self.validate_member(member_id, group_instance_id)?;
-        if !self.has_joined(member_id, generation_id) && !types::mutant!("GRP-31") {
+        if !self.has_joined(member_id, generation_id) {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
         if self.state == GroupState::CompletingRebalance {

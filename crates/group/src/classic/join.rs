@@ -151,7 +151,6 @@ impl ClassicGroup {
             && self.protocol_type.as_deref() == Some(CONSUMER)
             && !member.matches(protocols)
             && protocols.iter().any(claims_more)
-            && !types::mutant!("GRP-absent-owner")
     }
 
     /// Whether `group.max.size` allows the member.
@@ -165,7 +164,6 @@ impl ClassicGroup {
                     .get(member_id)
                     .is_some_and(|member| member.awaiting_join.is_some())
                     || self.awaiting_join < turn.config.size_max
-                    || types::mutant!("GRP-28")
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
                 self.members.contains_key(member_id) || self.members.len() < turn.config.size_max
@@ -246,7 +244,7 @@ impl ClassicGroup {
         if repeats && self.state != GroupState::PreparingRebalance {
             // The leader of this generation has seen the same metadata.
             let was_absent = std::mem::take(&mut member.is_absent);
-            if was_absent && self.state == GroupState::Stable && !types::mutant!("GRP-absent/b") {
+            if was_absent && self.state == GroupState::Stable {
                 // Otherwise the next coordinator would refuse the member.
                 turn.out.record(self.record());
             }
@@ -325,10 +323,6 @@ impl ClassicGroup {
         new_id: Str,
         protocols: Vec<MemberProtocol>,
     ) {
-        if types::mutant!("GRP-12") && !self.members[old_id].matches(&protocols) {
-            let error = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
-            return turn.reply_join(join.parked(), refused_join(join.version, error, Str::new()));
-        }
         if self.state == GroupState::Stable && !self.fits_with(turn, old_id, &new_id, &protocols) {
             let error = ErrorCode::UNKNOWN_SERVER_ERROR;
             return turn.reply_join(join.parked(), refused_join(join.version, error, Str::new()));
@@ -342,13 +336,6 @@ impl ClassicGroup {
         let mut member = self
             .take(turn, old_id, ErrorCode::FENCED_INSTANCE_ID, true)
             .expect("a static member is a member");
-        if types::mutant!("GRP-09") {
-            let ghost = ClassicMember {
-                group_instance_id: None,
-                ..member.clone()
-            };
-            self.insert(ghost);
-        }
         member.member_id = new_id.clone();
         member.client_id = join.client_id.detached();
         member.client_host = join.client_host.detached();
@@ -374,10 +361,6 @@ impl ClassicGroup {
                 self.compute_subscribed_topics();
                 turn.out.record(self.record());
                 let response = self.rejoined_static_member(join, new_id, old_leader);
-                turn.reply_join(join.parked(), response);
-            }
-            GroupState::CompletingRebalance if types::mutant!("GRP-10") => {
-                let response = self.current_generation(&new_id);
                 turn.reply_join(join.parked(), response);
             }
             GroupState::Stable | GroupState::CompletingRebalance => {

@@ -82,7 +82,7 @@ impl ClassicMember {
             session_timeout_ms: self.session_timeout_ms,
             subscription: self.metadata(protocol).clone(),
             assignment: self.assignment.clone(),
-            is_absent: self.is_absent && !types::mutant!("GRP-absent/b"),
+            is_absent: self.is_absent,
         }
     }
 

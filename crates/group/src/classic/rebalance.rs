@@ -59,11 +59,7 @@ impl ClassicGroup {
         } else if self.has_all_members_joined() {
             self.complete_join(turn);
         } else {
-            let timeout_ms = match types::mutant!("GRP-short-rebalance") {
-                true => turn.config.initial_rebalance_delay_ms,
-                false => self.rebalance_timeout_ms(),
-            };
-            self.arm_join(turn, timeout_ms);
+            self.arm_join(turn, self.rebalance_timeout_ms());
         }
     }
 

@@ -32,9 +32,7 @@ impl ClassicGroup {
             sometimes!(Uncommon: "a classic heartbeat has an old generation");
             return ErrorCode::ILLEGAL_GENERATION;
         }
-        if !(self.state == GroupState::PreparingRebalance && types::mutant!("GRP-unheard")) {
-            self.keep_alive(turn, member_id);
-        }
+        self.keep_alive(turn, member_id);
         match self.state {
             GroupState::PreparingRebalance => ErrorCode::REBALANCE_IN_PROGRESS,
             // Members can send heartbeats before they have their assignment.

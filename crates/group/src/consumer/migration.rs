@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, Str};
 use state_machine::With;
-use types::{ErrorCode, mutant, sometimes};
+use types::{ErrorCode, sometimes};
 
 use super::Consumer;
 use super::classic_members::{by_id, convert, protocols};
@@ -85,7 +85,7 @@ impl Draft<'_, Consumer> {
             ));
             // An absent member can have the same generation from an earlier coordinator, and with it
             // other partitions. So it must join before it can commit.
-            let is_absent = old.is_absent && !mutant!("GRP-absent-upgrade");
+            let is_absent = old.is_absent;
             sometimes!(Rare: "a group is upgraded while a static member is absent" if is_absent);
             let member_epoch = if is_absent { JOIN_EPOCH } else { epoch };
             let current = Current {
@@ -101,7 +101,6 @@ impl Draft<'_, Consumer> {
             if let Some(ConsumerProtocolSubscription {
                 owned_partitions, ..
             }) = before
-                && !mutant!("GRP-revoked-upgrade")
             {
                 let topics = owned_partitions.iter();
                 claimed.extend(by_id(image, topics.map(|it| (&it.topic, &it.partitions))));
@@ -111,7 +110,7 @@ impl Draft<'_, Consumer> {
         // Between the two rounds of a cooperative rebalance, a member owns more than it is assigned.
         for (id, claimed) in claims {
             let revoking = self.unowned(claimed, epoch);
-            if !revoking.is_empty() && !mutant!("GRP-24/c") {
+            if !revoking.is_empty() {
                 sometimes!(Uncommon: "a group is upgraded while a member gives up partitions");
                 let current = Current {
                     state: MemberState::Unrevoked,

@@ -285,9 +285,6 @@ impl<P: Protocol> Draft<'_, P> {
                 Rebalance::Begins => new,
                 Rebalance::Continues => running.or(new),
                 Rebalance::Done => None,
-                Rebalance::Unchanged if types::mutant!("GRP-endless-revocation") => {
-                    running.and(new)
-                }
                 Rebalance::Unchanged => running,
             },
         };

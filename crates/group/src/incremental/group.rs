@@ -196,9 +196,7 @@ impl<P: Protocol> Group<P> {
                     self.owners.remove(&(unit.clone(), id.clone()));
                 }
                 for unit in value.iter().flat_map(|new| new.owned()) {
-                    if !(types::mutant!("GRP-01") && old.revoking.contains_key(unit)) {
-                        self.owners.insert((unit.clone(), id.clone()), ());
-                    }
+                    self.owners.insert((unit.clone(), id.clone()), ());
                 }
                 set(&mut self.currents, &id, value.as_ref());
             }

@@ -6,7 +6,7 @@ use protocol::Str;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
 use state_machine::With;
-use types::{ErrorCode, Mono, mutant, sometimes};
+use types::{ErrorCode, Mono, sometimes};
 
 use super::{
     Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Refusal, Units, refuse,
@@ -96,8 +96,7 @@ impl<P: Protocol> Draft<'_, P> {
         caller: Caller<'_>,
         owned: Option<&Units<P>>,
     ) -> Result<Option<Arc<P::Member>>, Refusal> {
-        let is_known = self.group.members.contains_key(caller.member_id);
-        if caller.epoch == JOIN_EPOCH && !(mutant!("GRP-13") && is_known) {
+        if caller.epoch == JOIN_EPOCH {
             return self.join(caller, false);
         }
         let member = self.identify(caller)?;
@@ -151,7 +150,7 @@ impl<P: Protocol> Draft<'_, P> {
         let (current, target) = (self.group.current(&old_id), self.group.target(&old_id));
         // The classic protocol has no way to release an instance id.
         let may_fence = is_classic || P::classic_session_timeout_ms(&member).is_some();
-        if current.epoch != STATIC_LEAVE_EPOCH && (!may_fence || mutant!("GRP-12/c")) {
+        if current.epoch != STATIC_LEAVE_EPOCH && !may_fence {
             sometimes!(Uncommon: "an instance id is still in use");
             let message =
                 format!("Member {old_id} still has this instance id. It must leave first.");
@@ -160,9 +159,7 @@ impl<P: Protocol> Draft<'_, P> {
         sometimes!(Uncommon: "a static member takes over its assignment");
         let new_id = caller.member_id;
         tracing::info!(group_id = %self.group_id, %old_id, %new_id, "a static member comes back");
-        if !mutant!("GRP-09/b") {
-            self.erase(&old_id);
-        }
+        self.erase(&old_id);
         self.write(Change::Member(new_id.clone(), Some(member.clone())));
         self.write(Change::Target(new_id.clone(), Some(target)));
         self.write(Change::Current(
@@ -213,7 +210,7 @@ impl<P: Protocol> Draft<'_, P> {
         // If the member came back before the next assignment, it would get its old epoch again, and
         // its old commits would count.
         self.notes.assign_from = Mono(0);
-        if self.group.members.is_empty() && !mutant!("GRP-14") {
+        if self.group.members.is_empty() {
             self.finish_assignment();
         }
     }

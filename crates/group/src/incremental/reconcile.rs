@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::{OffsetCommitRequest, Str};
-use types::{ErrorCode, mutant, sometimes};
+use types::{ErrorCode, sometimes};
 
 use super::{Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Units};
 use crate::requests::Commit;
@@ -53,9 +53,8 @@ impl<P: Protocol> Group<P> {
             (old.assigned.clone().into_iter()).partition(|(unit, _)| target.contains(unit));
         if owns_any(&revoking) {
             sometimes!(Common: "a member must give up partitions");
-            let too_early = mutant!("GRP-33") && old.state == MemberState::Unrevoked;
             return Some(Current {
-                epoch: if too_early { epoch } else { old.epoch },
+                epoch: old.epoch,
                 // A late heartbeat of an earlier epoch must not confirm this revocation.
                 previous_epoch: old.epoch,
                 state: MemberState::Unrevoked,
@@ -110,7 +109,7 @@ impl<P: Protocol> Group<P> {
             sometimes!(Rare: "a commit has a member epoch out of range");
             return Err(stale);
         }
-        if epoch == current.epoch || mutant!("GRP-31/b") {
+        if epoch == current.epoch {
             return Ok(());
         }
         // A heartbeat has overtaken the commit. That is harmless for units that the member has

@@ -3,7 +3,7 @@
 use metadata::links::{GroupStep, ItemKind};
 use protocol::{OffsetCommitRequest, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Uuid, mutant};
+use types::{ErrorCode, Uuid};
 
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
@@ -75,7 +75,7 @@ impl CopyOffsets {
                             old.offset.0 != new.committed_offset
                                 || Some(&old.metadata) != new.committed_metadata.as_ref()
                         }
-                        GroupStep::Finish => !mutant!("link-moves-a-group-with-old-offsets"),
+                        GroupStep::Finish => true,
                         GroupStep::Complete => false,
                         _ => old.offset.0 < new.committed_offset,
                     })

@@ -159,7 +159,7 @@ pub(crate) fn refused_join(version: i16, error: ErrorCode, member_id: Str) -> Jo
 /// Before version 7 the protocol cannot be null, so it is an empty name. Without this, static
 /// members with different versions got stuck (KAFKA-14422).
 pub(crate) fn shape_join(version: i16, mut response: JoinGroupResponse) -> JoinGroupResponse {
-    if version < 7 && !types::mutant!("GRP-12/b") {
+    if version < 7 {
         response.protocol_name.get_or_insert_default();
         response.protocol_type = None;
     } else if response

@@ -146,10 +146,7 @@ impl GroupCoordinator {
                                 partition: partition.partition_index,
                                 value: Some(OffsetAndMetadata {
                                     offset: Offset(partition.committed_offset),
-                                    leader_epoch: match types::mutant!("GRP-drops-epoch") {
-                                        true => LeaderEpoch::NONE,
-                                        false => LeaderEpoch(partition.committed_leader_epoch),
-                                    },
+                                    leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
                                     metadata,
                                     commit_timestamp: now.wall.into(),
                                     expire_timestamp,
@@ -174,13 +171,6 @@ impl GroupCoordinator {
         if !self.fits(&records) {
             sometimes!(Rare: "a commit is too large for the log");
             return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
-        }
-        if types::mutant!("GRP-02") {
-            records.reverse();
-        }
-        if types::mutant!("GRP-32") {
-            let expired = self.expired_now(&request.group_id, now);
-            records.extend(expired);
         }
         out.records.append(&mut records);
         OffsetCommitResponse {

@@ -80,7 +80,7 @@ impl GroupCoordinator {
                         } else {
                             let offset = stored
                                 .and_then(|stored| stored.offset(&topic.name, partition_index));
-                            if (offset.is_some() && !types::mutant!("GRP-keeps-deleted"))
+                            if offset.is_some()
                                 || self.pending.contains(
                                     &request.group_id,
                                     &topic.name,

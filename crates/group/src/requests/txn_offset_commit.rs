@@ -2,7 +2,7 @@
 
 use protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, mutant};
+use types::ErrorCode;
 
 use super::offset_commit::{Commit, refusal, refused};
 use super::{GroupRequest, With};
@@ -34,7 +34,7 @@ impl Ask<GroupCoordinator> for TxnOffsetCommit {
             && request.group_instance_id.is_none();
         let valid = if request.group_id.is_empty() {
             Err(ErrorCode::INVALID_GROUP_ID)
-        } else if is_anonymous || mutant!("TXN-41") {
+        } else if is_anonymous {
             Ok(())
         } else {
             core.validate_commit(soft, Commit::InTransaction(self.version), request)

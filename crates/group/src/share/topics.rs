@@ -14,7 +14,7 @@ use std::sync::Arc;
 use metadata::TopicImage;
 use protocol::share_group_state_partition_metadata_value::{TopicInfo, TopicPartitionsInfo};
 use protocol::{ShareGroupStatePartitionMetadataValue, Str};
-use types::{Offset, Uuid, mutant};
+use types::{Offset, Uuid};
 
 use super::Share;
 use crate::incremental::{Change, Draft, Group};
@@ -52,7 +52,7 @@ impl Topics {
         topic.is_deleting = false;
         // All records of a partition that was added later are newer than the group's start.
         // Kafka 4.3 skips them with `latest` (KAFKA-20742).
-        let is_added = topic.initialized.len() + topic.initializing.len() > 0 && !mutant!("SHR-05");
+        let is_added = topic.initialized.len() + topic.initializing.len() > 0;
         let start = if is_added { Offset(0) } else { NO_START };
         for index in (wanted.partitions.keys()).filter(|it| !topic.initialized.contains(it)) {
             topic.initializing.entry(*index).or_insert(start);

@@ -2,8 +2,8 @@
 
 use broker::links::CopyState;
 use metadata::links::{Discard, FAILOVER_GAP, Fence, Linked, LinkedTopic, Progress};
-use partition::{CopyEnd, Drain, ProducerState};
-use types::{LeaderEpoch, NextOffset, Wall, mutant};
+use partition::{CopyEnd, Drain};
+use types::{LeaderEpoch, NextOffset, Wall};
 
 use super::partition::{Cursor, Halt, Leader, await_commit, refused_here};
 use super::wire::Route;
@@ -29,8 +29,7 @@ impl Leader {
             cursor.drain = (topic.attempt, Drain::default());
         }
         self.copy.status.reach(end).await;
-        let has_open =
-            cursor.state.stable_end() < end && !mutant!("link-promotes-an-open-transaction");
+        let has_open = cursor.state.stable_end() < end;
         let copy = CopyEnd {
             end,
             agreed_in: route.leader_epoch,
@@ -67,10 +66,7 @@ impl Leader {
     ) -> Result<bool, Halt> {
         let (site, id) = (self.copy.site(), self.copy.id);
         let image = site.host.image();
-        let Some(settled) = image
-            .settled_end(id)
-            .filter(|_| !mutant!("link-fails-over-with-half-a-transaction"))
-        else {
+        let Some(settled) = image.settled_end(id) else {
             return Ok(false);
         };
         let found = commits::first(site, id, settled, state.log_end).await;
@@ -125,14 +121,10 @@ impl Leader {
             };
             self.note(progress.clone()).await?;
         }
-        let (none, next) = (ProducerState::default(), NextOffset(end.0 + FAILOVER_GAP));
-        let producers = match mutant!("link-fails-over-with-an-open-transaction") {
-            true => &none,
-            false => &state.producers,
-        };
+        let next = NextOffset(end.0 + FAILOVER_GAP);
         // An earlier leader may have appended all of these batches, or the first few.
         let bridge =
-            batches::bridge(producers, state.log_end, next, now.into()).unwrap_or_default();
+            batches::bridge(&state.producers, state.log_end, next, now.into()).unwrap_or_default();
         await_commit(self.order(state.log_end, bridge, true).await?.committed).await?;
         let closed = Progress {
             is_closed: true,

@@ -13,7 +13,7 @@ use metadata::TimestampType;
 use partition::{Appended, BatchMeta, Origin, Verdict};
 use records::BatchHeader;
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, TimestampMs};
 
 use super::Copy;
 use super::sends::{Outgoing, Stored};
@@ -217,12 +217,6 @@ impl Copy {
             log_append_time: stored.log_append_time,
             duplicate: false,
         };
-        if mutant!("link-acknowledges-what-only-the-source-has") {
-            return Ok(Produced {
-                appended,
-                log_start: Offset(0),
-            });
-        }
         let committed = self
             .status
             .reach(appended.next_offset.max(NextOffset(0)))

@@ -17,7 +17,7 @@ use protocol::ottla_apply_link_request::AppliedPartition;
 use protocol::{OttlaApplyLinkRequest, OttlaLinkedPartitionRecord};
 use records::{Batch, TransactionResult};
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, TimestampMs};
 
 use super::ends::Question;
 use super::fetches::{Fetched, PARTITION_BYTES_MAX, Want};
@@ -259,8 +259,7 @@ impl Leader {
 
     async fn fetch(&self, cursor: &Cursor, view: &View, route: Route) -> Result<Fetched, Halt> {
         let end = cursor.state.log_end;
-        let last_epoch = match cursor.skips_to.is_some() || mutant!("link-never-compares-the-logs")
-        {
+        let last_epoch = match cursor.skips_to.is_some() {
             true => LeaderEpoch::NONE,
             false => view.linked.progress.epoch_before(end),
         };
@@ -370,7 +369,7 @@ impl Leader {
             let is_purged = config.retention_ms.is_none()
                 && config.retention_bytes.is_none()
                 && !view.has_own_retention;
-            if !progress.may_skip && !is_purged && !mutant!("link-skips-deleted-records") {
+            if !progress.may_skip && !is_purged {
                 return Err(Halt::Stop(format!(
                     "the source has deleted the offsets {end} to {} before they were copied; `ottla link resume` goes on without them",
                     next.0 - 1

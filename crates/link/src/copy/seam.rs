@@ -3,7 +3,7 @@
 //! Leader epochs show most losses of the source. But a source that goes back to a snapshot uses its epochs again.
 
 use records::{Batch, BatchHeader, Batches};
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, mutant};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
 
 use super::batches;
 use super::fetches::Fetched;
@@ -21,10 +21,7 @@ pub(super) enum Seam {
 impl Leader {
     /// The log must be committed up to its `end`.
     pub(super) async fn seam(&self, end: NextOffset, epoch: LeaderEpoch) -> Seam {
-        if end == NextOffset(0)
-            || mutant!("link-compares-only-epochs")
-            || mutant!("link-never-compares-the-logs")
-        {
+        if end == NextOffset(0) {
             return Seam::Absent;
         }
         let host = &self.copy.site().host;

@@ -14,7 +14,7 @@ use metadata::Image;
 use metadata::links::{GroupStep, ItemKind, ItemState, Link, LinkedTopic, Phase};
 use protocol::Str;
 use protocol::ottla_apply_link_request::AppliedOffset;
-use types::{ErrorCode, mutant};
+use types::ErrorCode;
 
 use super::groups::{Offsets, SourceGroup, share_starts};
 use super::offsets;
@@ -54,7 +54,7 @@ pub(super) async fn advance(
             ItemState::Moved if has_members && group.is_some() && !is_rehearsed => twice.push(name),
             ItemState::Moved | ItemState::Sealed | ItemState::Returning => {}
             _ if is_rehearsed && survey.waiting_groups.contains(name) => ended.push(name),
-            _ if has_members && !mutant!("link-moves-a-group-that-still-runs") => {}
+            _ if has_members => {}
             _ if is_awaited || state == ItemState::Wanted => ended.push(name),
             _ if group.is_none() && gone.len() < FORGOTTEN_MAX => gone.push(name),
             _ => {}
@@ -72,9 +72,7 @@ pub(super) async fn advance(
             let is_unfenced = link.definition.leaves_groups_unfenced
                 || topics_of(&image, &link, listed.groups.get(*name))
                     .any(|it| it.terms.is_unfenced && it.phase.is_switched());
-            let kind = fences
-                .kind(name)
-                .filter(|_| !is_unfenced || mutant!("link-fences-in-a-rehearsal"));
+            let kind = fences.kind(name).filter(|_| !is_unfenced);
             records.extend(kind.map(|it| link.item(it, name, Some(ItemState::Held))));
             records.push(link.item(ItemKind::Group, name, Some(ItemState::Sealed)));
         }
@@ -233,9 +231,7 @@ async fn finish(
     let described = described.map(|(_, it)| it).transpose();
     let is_share = is_share || matches!(&described, Ok(Some(it)) if it.group_type == "share");
     match described {
-        Ok(Some(it))
-            if !it.members.is_empty() && !mutant!("link-moves-a-group-that-still-runs") =>
-        {
+        Ok(Some(it)) if !it.members.is_empty() => {
             return Err(format!(
                 "the group {name} is being moved, but has members at the source again; stop them"
             ));

@@ -11,7 +11,7 @@ use metadata::Image;
 use metadata::links::{GroupStep, ItemKind, Link, Linked};
 use protocol::Str;
 use protocol::ottla_apply_link_request::AppliedOffset;
-use types::{ErrorCode, Mono, Offset, TopicPartition, mutant};
+use types::{ErrorCode, Mono, Offset, TopicPartition};
 
 use super::ends::{Ends, Found};
 use super::groups::{Offsets, SourceGroup};
@@ -162,8 +162,7 @@ impl Snapshot {
         warnings: &mut Vec<String>,
     ) -> bool {
         let late = Vec::from_iter(self.ends.unreached(image, survey));
-        let is_hasty = mutant!("link-applies-offsets-before-the-results");
-        if self.reached.is_none() && (late.is_empty() || is_hasty) {
+        if self.reached.is_none() && late.is_empty() {
             self.reached = Some(
                 survey
                     .partitions
@@ -173,7 +172,7 @@ impl Snapshot {
             );
         }
         if self.reached.is_some() {
-            return is_hasty || self.is_settled(image, survey);
+            return self.is_settled(image, survey);
         }
         if site.ms_since(*applied_at) > LATE_MS && !self.groups.is_empty() {
             warnings.push(format!(

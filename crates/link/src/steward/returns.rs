@@ -10,7 +10,7 @@ use client::CommittedOffset;
 use metadata::Image;
 use metadata::links::{ItemKind, ItemState, Link};
 use protocol::Str;
-use types::{ErrorCode, mutant};
+use types::ErrorCode;
 
 use super::groups::SourceGroup;
 use super::moves::fence_of;
@@ -131,9 +131,7 @@ pub(super) async fn lift_needless_fences(
     let needless = Vec::from_iter(
         fences.filter(|(group, _)| link.definition.leaves_groups_unfenced || !is_here(group)),
     );
-    if !mutant!("link-leaves-the-fence-of-a-group") {
-        fence::lift_for_groups(client, link, &needless).await?;
-    }
+    fence::lift_for_groups(client, link, &needless).await?;
     let records = Vec::from_iter(
         needless
             .iter()

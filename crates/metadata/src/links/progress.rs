@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use protocol::{OttlaLinkedPartitionRecord, Str};
-use types::{LeaderEpoch, NextOffset, Offset, ProducerId, TopicPartition, Wall, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, ProducerId, TopicPartition, Wall};
 
 use super::{FAILOVER_GAP, LinkedTopic, Phase};
 
@@ -111,8 +111,7 @@ impl Linked {
     #[must_use]
     pub fn accepts(&self, proposed: &Progress) -> bool {
         let may_close = matches!(self.topic.phase, Phase::Draining | Phase::FailingOver);
-        let is_next = proposed.version == self.progress.version + 1
-            || proposed.is_closed && mutant!("link-closes-for-an-earlier-promotion");
+        let is_next = proposed.version == self.progress.version + 1;
         is_next && !self.progress.is_closed && (may_close || proposed.end.is_none())
     }
 }

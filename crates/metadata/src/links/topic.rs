@@ -11,7 +11,7 @@
 //! ```
 
 use protocol::{OttlaLinkedTopicRecord, Str};
-use types::{LeaderEpoch, Uuid, mutant};
+use types::{LeaderEpoch, Uuid};
 
 coded! {
     Phase {
@@ -163,7 +163,6 @@ impl LinkedTopic {
             }
             // The source has come back, and has got its fence.
             (Phase::FailedOver, Phase::FailedOver) => self.fence == Fence::None,
-            (Phase::Promoted, Phase::Cancelling) => mutant!("link-cancels-after-the-switch"),
             _ => false,
         };
         (follows && proposed.attempt == self.attempt).then(|| LinkedTopic {

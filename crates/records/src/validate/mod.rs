@@ -348,7 +348,7 @@ fn must_inspect(
         || header.is_log_append_time()
         || create_time && (policy.before_max_ms != i64::MAX || lacks_max || late())
         || least_size > compressed.saturating_mul(BELIEVABLE_RATIO)
-        || policy.inspect == Inspect::Always && !types::mutant!("WIR-trusted-header")
+        || policy.inspect == Inspect::Always
 }
 
 struct Walked {
@@ -431,10 +431,7 @@ fn finish_in_place(
             copy.freeze()
         }
         (TimestampType::CreateTime, Some(walked))
-            if walked.max_timestamp != header.max_timestamp
-                && !(header.max_timestamp == TimestampMs::NONE
-                    && is_compressed(&bytes)
-                    && types::mutant!("WIR-no-max")) =>
+            if walked.max_timestamp != header.max_timestamp =>
         {
             let mut copy = BytesMut::from(&bytes[..]);
             set_max_timestamp(&mut copy, walked.max_timestamp);

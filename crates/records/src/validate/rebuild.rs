@@ -51,9 +51,7 @@ pub(super) fn rebuild(
     }
     let mut bytes = out.bytes;
     // The records can be thousands of times as large as their batch.
-    if !types::mutant!("OWN-spare-capacity") {
-        bytes.shrink_to_fit();
-    }
+    bytes.shrink_to_fit();
     let attributes = header.attributes.with_timestamp_type(policy.timestamp_type);
     BatchHeader {
         attributes: attributes.with_codec(target),

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use schema::wire::SchemaId;
-use types::mutant;
 
 use super::Decision;
 use super::problem::{Code, Problem};
@@ -69,11 +68,9 @@ fn delete(
     let stays = |(name, number): &Place| name != subject || !versions.contains_key(number);
     let (mut changes, mut retired) = (Vec::new(), BTreeSet::new());
     for (&number, slot) in versions {
-        // Records with the id of a soft deleted schema are still read, and need its references.
-        let counts_deleted =
-            permanent && !mutant!("registry-forgets-references-of-deleted-versions");
         let mut importers = state.importers(subject, number);
-        let importer = importers.find(|(at, it)| stays(at) && (counts_deleted || !it.is_deleted));
+        // Records with the id of a soft deleted schema are still read, and need its references.
+        let importer = importers.find(|(at, it)| stays(at) && (permanent || !it.is_deleted));
         if let Some((_, importer)) = importer {
             let how = if permanent { " permanently" } else { "" };
             return Err(Code::Referenced.because(format!(
@@ -88,7 +85,7 @@ fn delete(
         }
         let id = slot.schema.id;
         let is_last_use = !state.uses(SchemaId::Id(id)).any(|(place, _)| stays(place));
-        if is_last_use && retired.insert(id) && !mutant!("registry-lets-compaction-free-an-id") {
+        if is_last_use && retired.insert(id) {
             changes.push(Change::retire(id, slot.schema.fingerprint));
         }
         changes.push(Change::remove(Key::Schema(subject.to_owned(), number)));

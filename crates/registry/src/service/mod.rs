@@ -152,9 +152,7 @@ impl<E: Env> Service<E> {
 
     /// Looks at a state that has every acknowledged change.
     async fn read<T>(&self, look: impl FnOnce(&State) -> Result<T, Problem>) -> Result<T, Problem> {
-        if !types::mutant!("registry-answers-from-stale-memory") {
-            self.table.catch_up().await?;
-        }
+        self.table.catch_up().await?;
         self.table.read(look)
     }
 

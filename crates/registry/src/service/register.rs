@@ -6,7 +6,6 @@ use env::Env;
 use schema::{Guid, Likeness};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
-use types::mutant;
 
 use super::analysis::{Basis, Candidate, Parser};
 use super::call::Call;
@@ -155,9 +154,6 @@ impl Registration<'_> {
                     &*last,
                     Basis::of(state, self.subject, &self.new.definition, false),
                 ) {
-                    (Some((_, analysis)), _) if mutant!("registry-reuses-an-outdated-check") => {
-                        Ok(self.conclude(state, analysis))
-                    }
                     (_, Err(problem)) => Ok(Err(problem)),
                     (Some((old, analysis)), Ok(basis)) if *old == basis => {
                         Ok(self.conclude(state, analysis))

@@ -265,9 +265,7 @@ impl Server {
         let is_proved =
             self.hash.digest(&credential.mask(&transcript, &proof)) == credential.stored_key;
         match grant {
-            Some(grant) if is_proved || types::mutant!("SEC-b") => {
-                Ok((grant, credential.server_final(&transcript)))
-            }
+            Some(grant) if is_proved => Ok((grant, credential.server_final(&transcript))),
             _ => Err(Failure::wrong_password(&self.user, grant.is_some())),
         }
     }

@@ -105,9 +105,7 @@ impl Session {
             (State::New, _) => Err("this listener needs SASL, and the client has not logged in"),
             (State::Chosen(_) | State::Challenged(..), ApiKey::SASL_AUTHENTICATE) => Ok(()),
             (State::Chosen(_) | State::Challenged(..), _) => Err("the login is not complete"),
-            (State::Open { until: Some(until) }, _)
-                if now >= *until && !types::mutant!("SEC-d") =>
-            {
+            (State::Open { until: Some(until) }, _) if now >= *until => {
                 Err("the session has expired, and the client has not logged in again")
             }
             (State::Open { .. }, _) => Ok(()),

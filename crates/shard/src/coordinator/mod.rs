@@ -457,7 +457,7 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
         Standing {
             // Below min ISR nothing commits, and each refused append would load the core again.
             leads: replica.is_leader()
-                && (replica.has_min_isr() || types::mutant!("OTT-l"))
+                && replica.has_min_isr()
                 && !self.partition.state.may_have_successor(),
             position: replica.position(),
             high_watermark: replica.high_watermark(),

@@ -4,7 +4,7 @@ use env::Env;
 use partition::Cut;
 use records::BatchHeader;
 use records::pointer::{POINTER_SIZE, Pointer};
-use types::{LeaderEpoch, NextOffset, Offset, mutant, sometimes};
+use types::{LeaderEpoch, NextOffset, Offset, sometimes};
 
 use crate::Produce;
 use crate::state::PartitionState;
@@ -125,19 +125,15 @@ impl Pointed {
     ///
     /// The metadata do not decide that. A follower can copy a pointer before it learns that the topic is
     /// diskless, and a recovery of the quorum can lose the setting.
-    pub fn content_from<E: Env>(&self, state: &PartitionState<E>, from: Offset) -> Content {
-        let has_pointers = if mutant!("DLS-serves-pointers") {
-            state.config.is_diskless()
-        } else if self.runs.last().is_some_and(|it| from.is_before(it.end)) {
-            true
-        } else if from.is_before(self.unknown_end) && !self.has_earlier {
-            return Content::Unknown;
+    pub fn content_from(&self, from: Offset) -> Content {
+        if self.runs.last().is_some_and(|it| from.is_before(it.end)) {
+            Content::Pointers
+        } else if !from.is_before(self.unknown_end) {
+            Content::Batches
+        } else if self.has_earlier {
+            Content::Pointers
         } else {
-            from.is_before(self.unknown_end)
-        };
-        match has_pointers {
-            true => Content::Pointers,
-            false => Content::Batches,
+            Content::Unknown
         }
     }
 
@@ -169,10 +165,7 @@ pub(crate) fn point_to_bucket<E: Env>(state: &PartitionState<E>, produce: &mut P
         sometimes!(Uncommon: "an uploaded batch goes to the disks after all");
         return;
     }
-    let (batch, mut location) = (&mut produce.batch, *location);
-    if mutant!("DLS-pointer-to-first-batch") {
-        location.position = 0;
-    }
+    let (batch, location) = (&mut produce.batch, *location);
     let header = batch.header;
     batch.bytes = Pointer { header, location }.encode();
     batch.header = BatchHeader::parse(&batch.bytes).expect("it was built just now");

@@ -19,7 +19,7 @@ use tier::format::trailer::{Run, Trailer};
 use tier::shared::{SharedObject, range_in_block};
 use tier::{Part, TierError};
 use tokio::sync::Notify;
-use types::{LeaderEpoch, Mono, mutant, sometimes};
+use types::{LeaderEpoch, Mono, sometimes};
 
 use super::buffer::Load;
 use super::proof::Proof;
@@ -70,10 +70,7 @@ pub async fn upload_buffer<E: Env>(env: &E, shards: &Shards<E::Disk>, tiers: &Ti
         let upload: BoxFuture<'_, Upload> = Box::pin(uploader.upload(tiers.buffer.take()));
         Some((upload, next))
     });
-    let uploads = match mutant!("DLS-passes-out-of-order") {
-        true => objects.buffer_unordered(UPLOADS_MAX).boxed(),
-        false => objects.buffered(UPLOADS_MAX).boxed(),
-    };
+    let uploads = objects.buffered(UPLOADS_MAX).boxed();
     let passing: BoxFuture<'_, ()> = Box::pin(uploads.for_each(|it| uploader.pass(it)));
     let checking: BoxFuture<'_, ()> = Box::pin(uploader.renew_proof());
     join3(passing, checking, uploader.probe_while_down()).await;
@@ -121,7 +118,6 @@ impl<E: Env> Uploader<'_, E> {
         };
         let result = match race(failed.wait_for(|it| *it >= number), put).await {
             Either::First(_) => Err(None),
-            Either::Second(Err(_)) if mutant!("DLS-pointer-without-object") => Ok(()),
             Either::Second(result) => result.map_err(Some),
         };
         if let Some(is_stored) = is_stored.filter(|_| result.is_ok()) {
@@ -288,9 +284,7 @@ impl<E: Env> Uploader<'_, E> {
             while let Some(Err(why)) = results.next().await {
                 self.tiers.buffer.lock().status.failure = Some(why);
             }
-            if !mutant!("DLS-stays-down") {
-                self.tiers.buffer.lock().status.failure = None;
-            }
+            self.tiers.buffer.lock().status.failure = None;
             tracing::info!(target: LOGGER, "the bucket takes records of diskless topics again");
         }
     }

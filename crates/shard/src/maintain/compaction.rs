@@ -211,7 +211,7 @@ pub(crate) fn without_jumps<E: Env>(
 
 /// Only the bucket of a tiered topic is compacted. A local pass could drop a tombstone before its upload.
 fn local_settings(config: &TopicConfig) -> Option<CompactionConfig> {
-    settings(config).filter(|_| config.tiering.is_none() || types::mutant!("OBJ-compacts-locally"))
+    settings(config).filter(|_| config.tiering.is_none())
 }
 
 /// The compaction settings of a topic, if it is compacted.

@@ -112,7 +112,7 @@ impl<E: Env> Partition<E> {
                     .ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
             }
             // Otherwise a new replica would remember each producer in the log for another day.
-            if at.log_end <= expired_end || expired_end.0 > 0 && types::mutant!("OWN-producers/d") {
+            if at.log_end <= expired_end {
                 self.step(work, Input::CopiedExpired { batch }, None);
             }
             if work.node.env.buggify("copy a part of the answer") {

@@ -237,7 +237,7 @@ impl<E: Env> Partition<E> {
 
     /// Applies new settings of the topic.
     pub fn configure(&mut self, work: &mut Work<E>, config: Arc<TopicConfig>) {
-        if Arc::ptr_eq(&self.state.config, &config) || types::mutant!("REP-old-settings") {
+        if Arc::ptr_eq(&self.state.config, &config) {
             return;
         }
         self.state
@@ -357,10 +357,8 @@ impl<E: Env> Partition<E> {
                     let is_affordable = work.write_rate.allows(batch.0.len(), now.mono);
                     (self.state.driver.log).serve_late_readers(batch.0.len(), is_affordable);
                     self.followers.wake();
-                    if !types::mutant!("FET-rest") {
-                        // The next fetch must find the batch if it is acknowledged by then.
-                        self.consumers.end_rest();
-                    }
+                    // The next fetch must find the batch if it is acknowledged by then.
+                    self.consumers.end_rest();
                     syncs::schedule_flush(&mut self.state);
                 }
                 Effect::Sync { upto, .. } => {

@@ -4,14 +4,14 @@ use env::{Clock, Disk, Env};
 use flow::reminder::Reminder;
 use flow::wait::rare_pause;
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Cut, EpochCache, Fence, ProducerRow, Tip};
+use partition::{Cut, Fence, ProducerRow, Tip};
 use storage::error::StorageError;
 use storage::log::Log;
 use storage::placement::{Assignment, Placement};
 use storage::recovery::Recovered;
 use storage::write::log_driver::RETRY_MS;
 use storage::{LogConfig, LogIdentity, Logs};
-use types::{BrokerId, Mono, NextOffset, TopicPartition, Uuid, Wall, mutant, sometimes};
+use types::{BrokerId, Mono, NextOffset, TopicPartition, Uuid, Wall, sometimes};
 
 use super::recovery::Tally;
 use crate::ShardConfig;
@@ -53,8 +53,6 @@ pub(crate) enum Source<E: Env> {
         /// Whether the records that go are copied first.
         keeps_tail: bool,
     },
-    /// This log has taken appends back. Only planted bugs go on with it.
-    RolledBack(Box<Log<E::Disk>>, EpochCache),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -187,7 +185,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
     }
     let permits = match source {
         Source::Disk(_) if env.buggify("log opens alone") => OPENINGS_MAX,
-        Source::Disk(_) if !mutant!("OWN-openings") => 1,
+        Source::Disk(_) => 1,
         // A log that is being cut holds its directory, for which the owners of all permits could wait.
         _ => 0,
     };
@@ -231,7 +229,6 @@ async fn open_now<E: Env>(
                 Cut::Restart { at } => Box::pin(logs.restart_at(*log, at, producers, wall)).await,
             }
         }
-        Source::RolledBack(log, epochs) => Box::pin(log.resume(epochs)).await,
         Source::Disk(Mode::OrReplace) => {
             Box::pin(open_or_replace(env, logs, identity, settings, wall)).await
         }

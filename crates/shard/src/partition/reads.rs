@@ -3,7 +3,7 @@
 use env::Env;
 use partition::{Fence, Follower};
 use storage::error::ReadError;
-use types::{ErrorCode, mutant};
+use types::ErrorCode;
 
 use super::Partition;
 use crate::maintain::syncs;
@@ -57,7 +57,7 @@ impl<E: Env> Partition<E> {
         };
         // The other partitions of the fetch would wait for this read.
         let reads_file = answer.plan.as_ref().is_some_and(|it| !it.is_in_memory());
-        if reads_file && self.state.hangs() && !mutant!("OWN-hung-disk/g") {
+        if reads_file && self.state.hangs() {
             return FetchAnswer::lasting_failure(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let is_consumer = matches!(fetch.requester, Requester::Consumer { .. });

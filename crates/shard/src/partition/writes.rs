@@ -27,7 +27,7 @@ impl<E: Env> Partition<E> {
             return produce.refuse(error);
         }
         // Later batches can have overtaken this one, and append times must not go back.
-        if produce.batch.log_append_time.is_some() && !types::mutant!("WIR-append-time") {
+        if produce.batch.log_append_time.is_some() {
             produce.batch.renew_append_time(work.node.now().wall.into());
         }
         if produce.stored.is_some() {

@@ -18,7 +18,7 @@ use flow::permit::NO_CLIENT;
 use flow::wait::rare_pause;
 use futures_util::{StreamExt, stream};
 use storage::read::ReadPlan;
-use types::{knob, mutant, sometimes};
+use types::{knob, sometimes};
 
 use super::turns::{FileRead, Turn, Turns};
 use crate::{Batches, FetchAnswer, Read, ReadPattern, Reader};
@@ -58,10 +58,7 @@ impl<E: Env> FetchReads<'_, E> {
         };
         if let Read::Batches(batches) = &mut read {
             // The shards did not know how far a first batch in a file exceeds its limit.
-            if self.bytes > 0
-                && self.bytes + batches.bytes > self.bytes_max
-                && !mutant!("OWN-fetch-limit")
-            {
+            if self.bytes > 0 && self.bytes + batches.bytes > self.bytes_max {
                 *batches = Batches::default();
             }
             if answer.is_limit_strict && batches.bytes > answer.bytes_max {
@@ -215,11 +212,8 @@ async fn excess_max<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     let mut loads = stream::iter(loads).buffer_unordered(files_at_once(answers));
     while let Some((is_first, excess)) = loads.next().await {
         match is_first {
-            true if !mutant!("OWN-first-batch") => kept += excess,
-            false if !mutant!("OWN-later-batch") => {
-                (freed, largest) = (freed + excess, largest.max(excess));
-            }
-            _ => {}
+            true => kept += excess,
+            false => (freed, largest) = (freed + excess, largest.max(excess)),
         }
     }
     kept + freed.min(largest * READS_AT_ONCE)

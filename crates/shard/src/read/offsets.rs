@@ -59,7 +59,6 @@ fn end_of_tier<E: Env>(
 ) -> Option<(Offset, LeaderEpoch)> {
     let local_start = state.replica.log_start();
     let offset = match (spec, state.head()) {
-        (OffsetSpec::Earliest, _) if types::mutant!("FET-deleted-start") => types::Offset(0),
         (OffsetSpec::Earliest, _) => state.log_start(),
         (OffsetSpec::EarliestLocal, _) => state.log_start().max(local_start),
         (OffsetSpec::LatestTiered, Some(head)) if head.precedes(local_start) => {

@@ -8,7 +8,7 @@ use partition::{Isolation, Readable};
 use records::pointer::POINTER_SIZE;
 use storage::Rest;
 use storage::error::ReadError;
-use types::{BrokerId, ErrorCode, NextOffset, Offset, knob, mutant};
+use types::{BrokerId, ErrorCode, NextOffset, Offset, knob};
 
 use super::planned::{Chunks, Limits, PlannedRead, Source};
 use super::tails::Demand;
@@ -38,7 +38,7 @@ impl<E: Env> Planner<'_, E> {
         rack: &str,
         wanted: &FetchPartition,
         isolation: Isolation,
-        mut budget: Budget,
+        budget: Budget,
     ) -> FetchAnswer<E::Disk> {
         let (state, config) = (&*self.state, &self.state.node.config);
         // A consumer that has all records would wait here for more, or reset a valid offset.
@@ -70,15 +70,6 @@ impl<E: Env> Planner<'_, E> {
                     place.ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)
                 });
             return self.read(wanted, place, isolation, budget);
-        }
-        let throttled = &state.config.leader_throttled_replicas;
-        if throttled.contains(state.id.partition.0, config.me)
-            && mutant!("WIR-04")
-            && (config.replication.leader_throttle)
-                .closed_until(state.node.now().mono)
-                .is_some()
-        {
-            budget = Budget::default();
         }
         match config.followers_serve && !rack.is_empty() {
             true => self.by_rack(rack, wanted, isolation, budget),
@@ -209,7 +200,7 @@ impl<E: Env> Planner<'_, E> {
         let content = match isolation {
             // A follower copies pointers as they are.
             Isolation::LogEnd => Content::Batches,
-            _ => self.pointed.content_from(self.state, from),
+            _ => self.pointed.content_from(from),
         };
         let bytes_max = match content {
             // A pointer can be larger than its batch.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, Weak};
 
 use tokio::sync::Notify;
-use types::{NextOffset, mutant};
+use types::NextOffset;
 
 use crate::message::Isolation;
 
@@ -108,8 +108,7 @@ impl Consumers {
     pub fn high_watermark_moved(&mut self, last_stable_offset: NextOffset) {
         self.uncommitted.wake();
         let before = std::mem::replace(&mut self.last_stable_offset, last_stable_offset);
-        let has_moved = before != last_stable_offset && !mutant!("FET-unstable/b");
-        match has_moved {
+        match before != last_stable_offset {
             true => self.committed.wake(),
             false => self.committed.end_rest(),
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use metadata::{Image, PartitionRegistration};
-use types::{BrokerId, Mono, mutant};
+use types::{BrokerId, Mono};
 
 /// Until when each contact lasts.
 #[derive(Default)]
@@ -65,7 +65,6 @@ impl Contacts {
         let mut eligible = led.isr.iter().chain(&led.elr);
         self.lacks_controller(now)
             && eligible.any(|id| *id != led.leader && self.is_silent(*id, now, 0))
-            && !mutant!("REP-cut-off")
     }
 
     fn followers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Mono>> {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Mono, mutant};
+use types::Mono;
 
 /// A partition, and all partitions together, fetch on while so many full answers wait.
 const ANSWERS_AHEAD: usize = 2;
@@ -73,8 +73,7 @@ impl DiskQueue {
     pub fn has_room_for(&self, own: Waiting) -> bool {
         let fits_all =
             own.bytes <= FEW_BYTES || self.bytes <= ANSWERS_AHEAD * self.answer_bytes_max;
-        (fits_all && own.bytes <= ANSWERS_AHEAD * self.partition_bytes_max)
-            || mutant!("REP-ahead/f")
+        fits_all && own.bytes <= ANSWERS_AHEAD * self.partition_bytes_max
     }
 
     /// How many bytes the next answer may have for partitions that catch up.

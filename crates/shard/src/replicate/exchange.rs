@@ -7,7 +7,7 @@ use flow::wait::rare_pause;
 use peers::{Link, LinkError};
 use protocol::{FetchRequest, FetchResponse, Str};
 use tokio::sync::mpsc;
-use types::{ErrorCode, mutant, sometimes};
+use types::{ErrorCode, sometimes};
 
 use super::unanswered::Wait;
 
@@ -51,11 +51,7 @@ impl<E: Env> Exchange<E> {
         link.send(&self.request, VERSION, deadline).await?;
         let mut interrupts = 0;
         let response = loop {
-            let got_a_part = || {
-                if !mutant!("REP-unreachable/b") {
-                    self.wait.restart(clock.mono());
-                }
-            };
+            let got_a_part = || self.wait.restart(clock.mono());
             let answer = link.receive_in_parts::<FetchRequest>(VERSION, deadline, got_a_part);
             match race(self.follow_ups.recv(), answer).await {
                 Either::First(Some(FollowUp::Report(report))) => {

@@ -18,7 +18,7 @@ use protocol::fetch_request::ReplicaState;
 use protocol::fetch_response::PartitionData;
 use protocol::{FetchRequest, FetchResponse, Str};
 use tokio::sync::{mpsc, oneshot};
-use types::{BrokerId, Mono, PartitionIndex, TopicPartition, mutant, sometimes};
+use types::{BrokerId, Mono, PartitionIndex, TopicPartition, sometimes};
 
 use super::disk_queue::{DiskQueue, Refusal, Waiting};
 use super::exchange::{Exchange, FollowUp};
@@ -311,10 +311,7 @@ impl<E: Env> Fetcher<E> {
     }
 
     fn set_takes_reports(&mut self, takes_reports: bool) {
-        if std::mem::replace(&mut self.takes_reports, takes_reports)
-            && !takes_reports
-            && !mutant!("REP-ahead/g")
-        {
+        if std::mem::replace(&mut self.takes_reports, takes_reports) && !takes_reports {
             self.session.remove_ahead();
             self.reports.clear();
         }

@@ -208,7 +208,7 @@ impl Following {
         if isr.contains(&state.node.config.me) || self.may_be_joining {
             return None;
         }
-        let can_wait = isr.len() >= state.min_isr().max(2) || types::mutant!("REP-join/b");
+        let can_wait = isr.len() >= state.min_isr().max(2);
         let until = (shared.backlog).delays_until(state.node.now().mono, join_delay_ms_max(state));
         sometimes!(Uncommon: "a backlog keeps a replica out of the ISR" if can_wait && until.is_some());
         until.filter(|_| can_wait)
@@ -294,7 +294,7 @@ pub(crate) fn must_keep_tail<E: Env>(state: &PartitionState<E>, cut: Cut) -> boo
             from = cut.end().0, to = state.replica.high_watermark().0,
             "committed records are dropped, because the winner of an unclean election does not have them");
     }
-    !is_given_up && !types::mutant!("REP-committed-tail-is-deleted")
+    !is_given_up
 }
 
 pub(crate) fn leader_answer(data: &PartitionData) -> Result<LeaderAnswer, ErrorCode> {

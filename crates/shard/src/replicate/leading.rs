@@ -34,13 +34,7 @@ impl PastEnds {
         }
         // After a pause of this process, all followers seem silent for a moment.
         let stuck_twice = std::mem::replace(&mut self.stuck, stuck).min(stuck);
-        let required = if types::mutant!("REP-early-shrink") {
-            self.ends[0]
-        } else if types::mutant!("REP-ignores-lag") {
-            self.ends[2].and(stuck_twice)
-        } else {
-            self.ends[2].and(self.ends[2].max(stuck_twice))
-        };
+        let required = self.ends[2].and(self.ends[2].max(stuck_twice));
         Input::CheckFollowers { required }
     }
 }
@@ -83,9 +77,7 @@ pub(crate) fn cannot_compare<E: Env>(
         let found = replica.end_offset_for_leader_epoch(wanted.current_leader_epoch, epoch);
         epoch < replica.leader_epoch() && matches!(found, Ok(Some(it)) if it.end <= damage.to)
     };
-    wanted.last_fetched_epoch.is_some_and(ends_there)
-        && !state.registration.isr.contains(&follower)
-        && !types::mutant!("OWN-1f3f6d")
+    wanted.last_fetched_epoch.is_some_and(ends_there) && !state.registration.isr.contains(&follower)
 }
 
 /// The input that tells the replica how far a follower is.
@@ -152,9 +144,7 @@ pub(crate) fn read_for_follower<E: Env>(
     }
     let state = &*planner.state;
     answer.is_catch_up = is_catch_up;
-    if !types::mutant!("OWN-producers") {
-        answer.expired_end = state.replica.expired_end();
-    }
+    answer.expired_end = state.replica.expired_end();
     // An empty follower starts anew only when it gets a batch.
     let may_restart = match answer.error {
         ErrorCode::NONE => answer.plan.is_some() || wanted.last_fetched_epoch.is_some(),
@@ -175,8 +165,7 @@ pub(crate) fn read_for_follower<E: Env>(
     let committed = answer.high_watermark.min(wanted.offset.end_before());
     // A follower goes on fetching while its start moves. So only the first answer with a new
     // start comes at once. Without a session, none does.
-    let is_told = (wanted.number.is_none() || wanted.told_log_start == answer.log_start)
-        && !types::mutant!("OWN-moving-start/b");
+    let is_told = wanted.number.is_none() || wanted.told_log_start == answer.log_start;
     let lacks_start = (Offset(0)..answer.log_start.min(wanted.offset)).contains(&wanted.log_start);
     answer.has_news = (lacks_start && !is_told)
         || (state.node.config.followers_serve && holds_up_consumers(wanted, committed));

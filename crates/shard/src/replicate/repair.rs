@@ -27,7 +27,7 @@ pub(crate) fn note_failed_read<E: Env>(
     match *error {
         // A failed sync can drop the newest batch, and the records before it are intact then.
         // If the sync succeeds, the next read finds the damage again.
-        ReadError::Faulty { to, .. } if to > durable && !types::mutant!("OWN-940ace") => None,
+        ReadError::Faulty { to, .. } if to > durable => None,
         ReadError::Faulty { from, to, .. } => {
             sometimes!(Uncommon: "a read finds damage");
             let known = state.driver.log.faulty().to_vec();

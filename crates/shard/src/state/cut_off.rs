@@ -4,14 +4,13 @@
 //! It still serves its committed records. But it takes no batches, and answers no question about the end of the log.
 
 use env::{Clock, Env};
-use types::mutant;
 
 use super::{Node, PartitionState};
 
 impl<E: Env> Node<E> {
     pub fn lacks_controller(&self) -> bool {
         let contacts = &self.config.replication.contacts;
-        contacts.lacks_controller(self.env.clock().mono()) && !mutant!("REP-cut-off/c")
+        contacts.lacks_controller(self.env.clock().mono())
     }
 
     pub fn has_lost_session(&self) -> bool {

@@ -26,8 +26,7 @@ impl<E: Env> Node<E> {
     /// waits for a controller can arrive when the disk works again.
     pub fn may_report_hangs(&self) -> bool {
         let first = &self.logs.placement().dirs()[0];
-        (!(first.hangs() || first.pulse.stands_still()) || types::mutant!("OWN-hung-disk/dirs"))
-            && (!self.has_lost_session() || types::mutant!("OWN-hung-disk/report"))
+        !(first.hangs() || first.pulse.stands_still()) && !self.has_lost_session()
     }
 
     pub fn report(
@@ -71,13 +70,12 @@ impl<E: Env> PartitionState<E> {
     /// The disk hangs, or has refused records because it is full. Producers need not wait for this replica,
     /// if there are enough others. The next check or refusal repeats a report that gets lost.
     pub fn leave_isr_for_disk(&self) {
-        let stays = self.replica.is_leader() && types::mutant!("OWN-full-leader");
         // A hung leader cannot even help other replicas to catch up.
         let needed = match self.replica.is_leader() && self.hangs() {
             true => 1,
             false => self.min_isr(),
         };
-        if self.registration.isr.len() > needed && !stays {
+        if self.registration.isr.len() > needed {
             sometimes!(Common: "a replica with a full disk leaves the ISR" if self.lacks_room());
             self.node
                 .treat(self.id, &self.registration, Defect::Unusable);
@@ -87,14 +85,11 @@ impl<E: Env> PartitionState<E> {
     /// If the first directory hangs, the whole broker is fenced instead.
     pub fn hangs(&self) -> bool {
         self.node.logs.placement().hangs_in_further_dir(self.id)
-            && !types::mutant!("OWN-hung-disk/c")
     }
 
     /// The damaged range that has the last record before `end`.
     pub fn damage_before(&self, end: NextOffset) -> Option<&storage::state::FaultyRange> {
         let mut faulty = self.driver.log.faulty().iter();
-        faulty
-            .find(|range| range.from.is_before(end) && end <= range.to)
-            .filter(|_| !types::mutant!("OTT-hidden-epoch"))
+        faulty.find(|range| range.from.is_before(end) && end <= range.to)
     }
 }

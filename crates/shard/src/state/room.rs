@@ -19,7 +19,7 @@ impl<E: Env> PartitionState<E> {
         let log = &self.driver.log;
         match log.pressure() {
             Pressure::None | Pressure::Full => false,
-            Pressure::Exhausted => !types::mutant!("OWN-reserve-for-all"),
+            Pressure::Exhausted => true,
             // An empty segment has no file yet.
             Pressure::NoInodes => {
                 !log.can_roll() || batch.is_some_and(|it| log.must_roll(it, self.node.now().wall))

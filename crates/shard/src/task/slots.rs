@@ -15,7 +15,7 @@ use partition::{Condition, Defect};
 use storage::error::StorageError;
 use storage::log::Health;
 use storage::write::log_driver::RETRY_MS;
-use types::{ErrorCode, Mono, NextOffset, TopicPartition, mutant};
+use types::{ErrorCode, Mono, NextOffset, TopicPartition};
 
 use super::timers::Timer;
 use super::work::{Job, Work};
@@ -135,7 +135,6 @@ impl Opening {
             || (work.node.config.replication.image().broker_config()).broker_session_timeout_ms;
         (self.before_move.as_ref())
             .is_some_and(|it| work.node.now().mono >= it.closed_at.after_ms(limit_ms()))
-            && !mutant!("MOV-hung")
     }
 
     /// Only a sync proves records. A faulty disk can have lost the others without a trace.
@@ -149,7 +148,6 @@ impl Opening {
         if found.log_end < before.written_end
             && registration.replicas.len() > 1
             && registration.has_leader()
-            && !mutant!("MOV-shorter")
         {
             self.condition = Condition::of_short_log(registration.leader_epoch);
         }
@@ -212,7 +210,7 @@ impl<E: Env> Shard<E> {
                 let me = self.work.node.config.me;
                 let is_replaced =
                     opening.install.registration.leader == me && install.registration.leader != me;
-                if is_replaced && !mutant!("MOV-hung/b") {
+                if is_replaced {
                     opening.refuse_all(ErrorCode::NOT_LEADER_OR_FOLLOWER);
                 }
                 (opening.install, opening.is_removed) = (install, false)
@@ -236,7 +234,7 @@ impl<E: Env> Shard<E> {
                 };
                 let (partition, mut opening) = (install.partition, Opening::new(install, mode));
                 // Logs that come after the message `Recovered` do not count: new topics may never pause.
-                opening.is_first = self.recovered.is_none() || mutant!("OWN-starting/churn");
+                opening.is_first = self.recovered.is_none();
                 self.work.recovering += usize::from(opening.is_first);
                 opening.start_from_disk(&mut self.work);
                 self.slots.insert(partition, Slot::Opening(opening));
@@ -323,7 +321,7 @@ impl<E: Env> Shard<E> {
             Pointed::opened(opening.pointed, hosted.partition.state.replica.log_end());
         // A directory that has failed meanwhile has told only the logs that were open.
         let dir = work.node.logs.placement().home_of(install.partition);
-        if !dir.is_online() && !types::mutant!("OWN-opens-late") {
+        if !dir.is_online() {
             hosted.partition.state.driver.reopen();
         }
         hosted.install(work, install);
@@ -398,20 +396,13 @@ impl<E: Env> Shard<E> {
                 written_end: partition.state.replica.written_end(),
                 high_watermark: partition.state.replica.high_watermark(),
             });
-            if (has_followers || partition.state.condition.is_short()) && !mutant!("OTT-c") {
-                let (epoch, is_sound) = (
-                    registration.leader_epoch,
-                    is_sound && !mutant!("MOV-resigns"),
-                );
+            if has_followers || partition.state.condition.is_short() {
                 opening.condition = partition
                     .state
                     .condition
-                    .after_dropped_appends(epoch, is_sound);
+                    .after_dropped_appends(registration.leader_epoch, is_sound);
             }
-            if log.health() == Health::Full && (mutant!("STO-11") || mutant!("STO-15")) {
-                let epochs = partition.state.replica.log_state().epochs.clone();
-                opening.start(work, Source::RolledBack(Box::new(log), epochs));
-            } else if is_sound {
+            if is_sound {
                 // The disk was not full. If the log moves, it opens as soon as the move lets it.
                 work.open_in(id, 0);
             } else {

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, stream};
 use metadata::Image;
 use metadata::bucket::HeadChange;
 use metadata::floors::Rise;
-use types::{Mono, TopicPartition, mutant, sometimes};
+use types::{Mono, TopicPartition, sometimes};
 
 use super::heads::Heads;
 use super::schedule::survey;
@@ -55,7 +55,7 @@ pub(crate) async fn run<E: Env>(uploader: &Uploader<'_, E>, heads: &Heads<'_, E>
         let holder = floor_holder(&image, env.clock().mono(), &mut lowest);
         buffer.note_floor_holder(holder);
         drop(image);
-        if holder.is_none() || mutant!("DLS-floor-stays") {
+        if holder.is_none() {
             continue;
         }
         let (earlier, mut changes) = (std::mem::take(&mut rises), Vec::new());
@@ -94,7 +94,7 @@ fn next_rise(backlog: &Backlog, earlier: Option<&Rise>, stamp: i64) -> Option<Ri
 /// `None` while the rise waits for an upload.
 fn change_for(backlog: &Backlog, rise: Rise) -> Option<HeadChange> {
     let (head, end) = (&backlog.head, rise.log_end.position());
-    if end <= head.settled_end() || mutant!("DLS-floor-before-merge") {
+    if end <= head.settled_end() {
         return Some(HeadChange::Floor(rise));
     }
     // No upload will tell the head of records that were deleted before the topic was tiered.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::heads::Deletion;
-use super::replica::{Backlog, upload_isolation};
+use super::replica::{Backlog, UPLOAD_ISOLATION};
 use super::upload::{Failure, Uploader};
 use crate::DeleteRecords;
 use crate::{
@@ -37,7 +37,7 @@ impl<E: Env> Uploader<'_, E> {
         offset: Offset,
         bytes: usize,
     ) -> Result<Batches, Failure> {
-        let plan = self.plan(led, offset, bytes, upload_isolation()).await?;
+        let plan = self.plan(led, offset, bytes, UPLOAD_ISOLATION).await?;
         judge(
             self.reader.read(plan, ReadPattern::Sequential).await,
             offset,
@@ -51,7 +51,7 @@ impl<E: Env> Uploader<'_, E> {
         offset: Offset,
         bytes: usize,
     ) -> Result<Batches, Failure> {
-        let plan = self.plan(led, offset, bytes, upload_isolation()).await?;
+        let plan = self.plan(led, offset, bytes, UPLOAD_ISOLATION).await?;
         judge(
             self.reader
                 .read(plan.with_pointers(), ReadPattern::Once)

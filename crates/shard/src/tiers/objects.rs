@@ -12,7 +12,7 @@ use rand_core::Rng;
 use tier::format::{Chunk, Extent, Manifest, Page};
 use tier::key::{Kind, ObjectKey};
 use tier::{Part, TierError};
-use types::{knob, mutant, sometimes};
+use types::{knob, sometimes};
 
 use super::LOGGER;
 use super::replica::Backlog;
@@ -84,11 +84,7 @@ impl<E: Env> Uploader<'_, E> {
         let id = ObjectId {
             space: image.spaces().ok_or(Failure::Passing)?.own,
             stamp: backlog.head.version,
-            nonce: if mutant!("OBJ-reuses-keys") {
-                0
-            } else {
-                self.nonce()
-            },
+            nonce: self.nonce(),
         };
         Ok(ObjectKey {
             partition: backlog.partition,
@@ -128,9 +124,8 @@ impl<E: Env> Uploader<'_, E> {
         rare_pause(self.env, "upload is late", 500).await;
         loop {
             let taken = bucket.meter.uploads_taken();
-            let error = match bucket.store(part, bytes.clone()).await {
-                Err(error) if !mutant!("OBJ-assumes-upload") => error,
-                _ => return Ok(()),
+            let Err(error) = bucket.store(part, bytes.clone()).await else {
+                return Ok(());
             };
             self.warn(&error);
             // The job's earlier objects can be in the wrong store.

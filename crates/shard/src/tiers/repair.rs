@@ -18,7 +18,7 @@ use tier::format::{Chunk, Extent, Manifest};
 use tier::key::Kind;
 use tier::rebuild::{Depth, Loss, Piece, Plan, Site, Survey};
 use tier::{Part, TierError};
-use types::{LeaderEpoch, Offset, TopicPartition, Wall, mutant, sometimes};
+use types::{LeaderEpoch, Offset, TopicPartition, Wall, sometimes};
 
 use super::LOGGER;
 use super::local::READ_BYTES;
@@ -77,7 +77,7 @@ impl Repair {
     /// An archived object is not gone.
     fn gives_up(&self, offsets: &Range<Offset>, cause: &TierError) -> bool {
         let covers = |it: &Range<Offset>| it.start <= offsets.start && offsets.end <= it.end;
-        (self.skipped.iter().any(covers) && !cause.is_archived()) || mutant!("OBJ-skips-unasked")
+        self.skipped.iter().any(covers) && !cause.is_archived()
     }
 }
 

@@ -13,7 +13,7 @@ use metadata::{Image, TopicConfig};
 use partition::{Isolation, ProducerRow};
 use tier::{LocalRetention, Miss, Part};
 use tokio::sync::oneshot;
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant, sometimes};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, sometimes};
 
 use super::heads::Deletion;
 use super::{LOGGER, Order};
@@ -63,7 +63,7 @@ impl Backlog {
         let log = &state.driver.log;
         let local_start = log.requested_start().max(next_start.unwrap_or_default());
         let from = head.next_upload(local_start).unwrap_or(local_start);
-        let stable_end = uploadable(state, state.replica.end_for(upload_isolation().into()));
+        let stable_end = uploadable(state, state.replica.end_for(UPLOAD_ISOLATION.into()));
         let bytes_from = |offset| log.bytes_from(offset) + pointed.bytes_from(offset);
         let bytes = bytes_from(from);
         Some(Backlog {
@@ -156,7 +156,6 @@ pub(crate) fn deletable_end<E: Env>(state: &PartitionState<E>) -> NextOffset {
     let committed = state.replica.high_watermark();
     match (state.config.tiering, state.head()) {
         (None, None) => committed,
-        _ if mutant!("OBJ-deletes-untiered") => committed,
         // Without uploads, the log is all that is left once the bucket's records have expired.
         (Some(tiering), Some(head)) if !tiering.uploads && !head.has_records() => committed,
         (_, head) => committed.min(head.map_or(NextOffset(0), |it| it.settled_end().end_before())),
@@ -213,7 +212,7 @@ pub(crate) fn contradicted_head<E: Env>(state: &PartitionState<E>) -> Option<Hea
 }
 
 fn contradicts<E: Env>(state: &PartitionState<E>, head: &Head) -> bool {
-    if state.replica.is_offline() || mutant!("OBJ-log-wins") {
+    if state.replica.is_offline() {
         return false;
     }
     if state.replica.log_end() < head.end.max(head.start.end_before()) {
@@ -238,7 +237,7 @@ pub(crate) fn start_anew<E: Env>(
         (Some(index), Some(tiers)) => tiers.cache.manifest(Part::manifest(state.id, index), None),
         _ => Ok(Arc::default()),
     };
-    let mut producers = match manifest {
+    let producers = match manifest {
         Ok(manifest) => manifest.producers.clone(),
         Err(Miss::Pending) => return None,
         // Without its manifest, the partition can at least take new records.
@@ -250,9 +249,6 @@ pub(crate) fn start_anew<E: Env>(
             topic = &*state.topic, partition = state.id.partition.0,
             log_end = state.replica.log_end().0, bucket_end = at.0,
             "the new leader lacks records that the bucket has, so its log starts anew after them");
-    if mutant!("OBJ-forgets-producers") {
-        producers.clear();
-    }
     Some((at, producers))
 }
 
@@ -289,9 +285,4 @@ pub(crate) fn follower_start<E: Env>(state: &PartitionState<E>, wanted: &FetchPa
 }
 
 /// Only records of decided transactions are uploaded, so each footer knows their outcomes.
-pub(super) fn upload_isolation() -> crate::Isolation {
-    match mutant!("OBJ-uploads-unstable") {
-        true => crate::Isolation::Uncommitted,
-        false => crate::Isolation::Committed,
-    }
-}
+pub(super) const UPLOAD_ISOLATION: crate::Isolation = crate::Isolation::Committed;

@@ -20,7 +20,7 @@ use storage::compaction::{CompactionOrder, Dirt, Filter};
 use tier::format::{Block, Extent, Footer};
 use tier::rewrite::{Draft, Limits};
 use tier::{Part, TierError};
-use types::{Mono, Offset, TopicPartition, mutant, sometimes};
+use types::{Mono, Offset, TopicPartition, sometimes};
 
 use super::LOGGER;
 use super::replica::Backlog;
@@ -193,11 +193,6 @@ impl<E: Env> Rewriter<'_, E> {
             }
         }
         let mapped = filter.mapped();
-        let chunks = if mutant!("OBJ-compacts-new-chunks") {
-            dirty
-        } else {
-            chunks
-        };
         let covered = &chunks[..chunks.partition_point(|it| it.from < mapped)];
         self.rewrite(backlog, covered, Some(*filter)).await?;
         sometimes!(Uncommon: "the chunks of a partition are compacted");

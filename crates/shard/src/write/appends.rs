@@ -57,8 +57,7 @@ impl Appends {
             return Some(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         // They would keep the memory that the partitions on other disks need.
-        (state.hangs() && state.replica.is_leader() && !types::mutant!("OWN-hung-disk/h"))
-            .then_some(ErrorCode::KAFKA_STORAGE_ERROR)
+        (state.hangs() && state.replica.is_leader()).then_some(ErrorCode::KAFKA_STORAGE_ERROR)
     }
 
     /// Makes the request wait, and returns the input that appends its batch. `None` if it is refused.
@@ -73,7 +72,6 @@ impl Appends {
         if (state.condition.is_damaged() || state.driver.log.lost_producers().is_some())
             && header.producer_id.0 >= 0
             && state.node.membership(&state.registration).has_successor
-            && !types::mutant!("OWN-ca")
         {
             produce.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             return None;
@@ -94,7 +92,7 @@ impl Appends {
         let overdue_at = is_watched.then(|| state.node.deadline(WRITE_PATIENCE_MS));
         let deadline = match acks {
             Acks::All => Some(state.node.deadline(produce.timeout_ms.into())),
-            _ => overdue_at.filter(|_| uses_pool && !types::mutant!("OWN-frames/b")),
+            _ => overdue_at.filter(|_| uses_pool),
         };
         let first_batch = FirstBatches::key_of(topic, index, &header);
         let request = Request::Produce {
@@ -124,7 +122,7 @@ impl Appends {
 
     /// The replica has appended the batch, or will not.
     pub fn decided<E: Env>(&mut self, state: &PartitionState<E>, offered: Offered) {
-        let (token, end, header) = (offered.token, state.replica.log_end(), offered.batch.header);
+        let (token, end) = (offered.token, state.replica.log_end());
         if let Some(overdue_at) = offered.overdue_at.filter(|_| end > offered.from) {
             self.unwritten.push_back(Unwritten {
                 end,
@@ -135,12 +133,6 @@ impl Appends {
         } else if offered.holds_records {
             // A duplicate only waits for the commit.
             self.requests.release_records(token);
-        }
-        if let Some(key) = FirstBatches::key_of(state.id.topic_id, state.id.partition, &header)
-            && (state.replica.producers().producer(header.producer_id)).is_some()
-            && types::mutant!("OWN-195c2")
-        {
-            state.node.config.first_batches.acknowledged(key);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use metadata::names::SHARE_GROUP_ID_BYTES_MAX;
 use state_machine::{Ask, ReplyTo, With};
-use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset, Now, Offset, mutant, sometimes};
+use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset, Now, Offset, sometimes};
 
 use super::{NO_START, Out, Progress, Record, ShareCoordinator, Snapshot};
 use crate::Notes;
@@ -67,7 +67,7 @@ impl Initialize {
                 sometimes!(Rare: "a late initialization of share state is fenced");
                 return Err(ErrorCode::FENCED_STATE_EPOCH);
             }
-            Some(it) if self.state_epoch == it.state_epoch && !mutant!("SHR-06") => return Ok(()),
+            Some(it) if self.state_epoch == it.state_epoch => return Ok(()),
             _ => {}
         }
         let snapshot = Snapshot {
@@ -132,7 +132,7 @@ impl Read {
         let stored = core.stored(&self.key).ok_or(ErrorCode::INVALID_REQUEST)?;
         let progress = &stored.progress;
         check_leader(progress, self.leader_epoch)?;
-        if self.leader_epoch > progress.leader_epoch && !mutant!("SHR-01") {
+        if self.leader_epoch > progress.leader_epoch {
             sometimes!(Uncommon: "a new leader reads share state");
             let update = Progress {
                 leader_epoch: self.leader_epoch,
@@ -204,11 +204,6 @@ impl Write {
             }
             None => core.record_of(&self.key, update, now),
         });
-        if mutant!("SHR-02") {
-            let mut snapshot = stored.clone();
-            snapshot.state_epoch += 1;
-            (out.records).insert(0, Record::Snapshot(self.key, Some(snapshot)));
-        }
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use protocol::Str;
-use types::{ErrorCode, Mono, mutant, sometimes};
+use types::{ErrorCode, Mono, sometimes};
 
 use super::SharePartition;
 use super::window::{Run, State};
@@ -141,7 +141,6 @@ impl SharePartition {
                         run.give_back(settings, settings.backoff_end(now, run.count));
                     }
                     Verdict::Reject => run.give_up(settings, Cause::Rejected),
-                    Verdict::Renew if mutant!("SHR-renew") => {}
                     Verdict::Renew => {
                         if let State::Acquired(lock) = &mut run.state {
                             sometimes!(Uncommon: "a lock is renewed");
@@ -173,7 +172,7 @@ impl SharePartition {
                 return Err(Refusal::NOT_ACQUIRED);
             };
             let error = ErrorCode::INVALID_RECORD_STATE;
-            if lock.member != *member && !mutant!("SHR-09") {
+            if lock.member != *member {
                 sometimes!(Rare: "an acknowledgement finds its record with another member");
                 return refuse(error, "Another member has acquired the record.");
             }
@@ -187,9 +186,6 @@ impl SharePartition {
     pub(super) fn member_left(&mut self, now: Mono, member: &Str) {
         let (settings, has_changes) = (&self.settings, &mut self.has_changes);
         self.window.update_all(|run| match &mut run.state {
-            State::Acquired(lock) if lock.member == *member && mutant!("SHR-10") => {
-                lock.until = Mono(u64::MAX);
-            }
             State::Acquired(lock) if lock.member == *member => {
                 sometimes!(Uncommon: "a member leaves with acquired records");
                 run.give_back(settings, settings.backoff_end(now, run.count));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use protocol::Str;
-use types::{Now, Offset, mutant, sometimes};
+use types::{Now, Offset, sometimes};
 
 use super::window::{Lock, Run, State, Stored, Wait};
 use super::{Content, LogBatch, LogRead, NEVER, RecordFacts, SharePartition};
@@ -100,7 +100,7 @@ impl SharePartition {
             records_max: demand.records_max,
             is_exact: demand.is_exact,
             is_throttled: false,
-            follows_others: demand.from.0 > 0 || (!demand.min_one && !mutant!("SHR-alone")),
+            follows_others: demand.from.0 > 0 || !demand.min_one,
         };
         let skipped = read.batches.partition_point(|it| it.offsets.end <= at);
         for (place, batch) in read.batches.iter().enumerate().skip(skipped) {
@@ -126,9 +126,7 @@ impl SharePartition {
                     run.state = State::Acquired(Lock {
                         member: demand.member.clone(),
                         since: now.mono,
-                        until: now
-                            .mono
-                            .after_ms(self.settings.lock_ms << u8::from(mutant!("SHR-long-lock"))),
+                        until: now.mono.after_ms(self.settings.lock_ms),
                     });
                 });
                 let starts_batch = delivery.offsets.start == batch.offsets.start;
@@ -241,13 +239,9 @@ impl SharePartition {
                 (run.key, run.is_inspected) = (record.key, true);
                 if record.not_before == NEVER && run.count == 0 && self.settings.has_dead_letters {
                     run.give_up(&self.settings, Cause::UnreadableDelay);
-                } else if record.not_before > now.wall && run.count == 0 && !mutant!("SHR-delay") {
+                } else if record.not_before > now.wall && run.count == 0 {
                     sometimes!(Uncommon: "a shared record is delayed");
-                    let mut wait = Wait::Date(record.not_before);
-                    if mutant!("SHR-clock") {
-                        wait = Wait::Timer(wait.end(now));
-                    }
-                    run.state = State::Available(Some(wait));
+                    run.state = State::Available(Some(Wait::Date(record.not_before)));
                 }
             });
         }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use metadata::links::FAILOVER_GAP;
-use types::{Now, Offset, mutant, sometimes};
+use types::{Now, Offset, sometimes};
 
 use super::window::{Run, State, Stored};
 use super::{Content, Effect, LogRead, SharePartition};
@@ -39,7 +39,7 @@ impl SharePartition {
     }
 
     pub(super) fn log_starts_at(&mut self, start: Offset) {
-        if start > self.deleted_end() && !mutant!("SHR-08") {
+        if start > self.deleted_end() {
             sometimes!(Uncommon: "the log start passes the start of a share partition");
             self.delete_before(start.0);
         }

@@ -33,7 +33,7 @@ mod writes;
 mod window;
 
 use protocol::Str;
-use types::{ErrorCode, Mono, NextOffset, Now, Offset, mutant, sometimes};
+use types::{ErrorCode, Mono, NextOffset, Now, Offset, sometimes};
 
 pub use acknowledge::{Acknowledgements, Refusal, Selection};
 pub use acquire::{Acquired, Delivery, Demand};
@@ -128,10 +128,7 @@ impl SharePartition {
             sometimes!(Uncommon: "a share partition loads an unwritten dead letter"
                 if batch.delivery_state == DeliveryState::Archiving);
             let offsets = batch.first_offset.0..batch.last_offset.0.saturating_add(1);
-            let count = match mutant!("SHR-count") {
-                true => 0,
-                false => batch.delivery_count,
-            };
+            let count = batch.delivery_count;
             window.extend(offsets.end);
             // The cause is not stored, and can differ within a batch.
             let middle = notes.deleted_end.0.clamp(offsets.start, offsets.end);
@@ -139,14 +136,8 @@ impl SharePartition {
                 window.update(offsets, |run| {
                     run.count = count;
                     run.state = match batch.delivery_state {
-                        DeliveryState::Available if mutant!("SHR-skip") => {
-                            State::Finished(DeliveryState::Archived)
-                        }
                         DeliveryState::Available | DeliveryState::Acquired => {
                             State::Available(None)
-                        }
-                        DeliveryState::Archiving if mutant!("SHR-letter") => {
-                            State::Finished(DeliveryState::Archived)
                         }
                         DeliveryState::Archiving => State::Archiving {
                             cause: match count {
@@ -167,12 +158,11 @@ impl SharePartition {
         // Deleted records that members held have no batch. The first step gives them up.
         window.extend(notes.deleted_end.0);
         window.drop_finished();
-        let is_new = !mutant!("SHR-start");
         let mut loaded = SharePartition {
             settings: settings.clone(),
             window,
-            confirmed: if is_new { Stored::No } else { Stored::Yes },
-            has_changes: is_new,
+            confirmed: Stored::No,
+            has_changes: true,
             is_writing: false,
             is_writing_dead_letters: false,
             waiting: Vec::new(),
@@ -307,8 +297,7 @@ impl SharePartition {
             State::Acquired(_) | State::Archiving { .. } => true,
             State::Finished(_) => false,
         };
-        let has_changes = self.has_changes && !mutant!("SHR-rest");
-        !self.is_writing && !has_changes && !self.window.runs().iter().any(is_busy)
+        !self.is_writing && !self.has_changes && !self.window.runs().iter().any(is_busy)
     }
 
     fn end_step(&mut self, now: Now, effects: &mut Vec<Effect>) {
@@ -327,7 +316,6 @@ impl SharePartition {
         self.window.update_all(|run| match run.state {
             _ if run.wait().is_none_or(|wait| wait.end(now) > now.mono) => {}
             State::Available(_) => run.state = State::Available(None),
-            _ if mutant!("SHR-expiry") => run.finish(DeliveryState::Archived),
             _ => {
                 sometimes!(Uncommon: "a lock expires");
                 run.give_back(settings, settings.backoff_end(now.mono, run.count));

@@ -1,7 +1,7 @@
 //! The settings of the group and of the topic that a share partition follows.
 
 use protocol::Str;
-use types::{Mono, mutant};
+use types::Mono;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
@@ -50,7 +50,7 @@ impl Settings {
         let doublings = u32::try_from(count).ok()?.checked_sub(1)?;
         let ms = (self.backoff_ms).saturating_mul(2_i64.saturating_pow(doublings));
         let ms = ms.min(self.backoff_ms_max);
-        (ms > 0 && !mutant!("SHR-backoff")).then(|| now.after_ms(ms))
+        (ms > 0).then(|| now.after_ms(ms))
     }
 }
 

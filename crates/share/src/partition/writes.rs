@@ -1,6 +1,6 @@
 //! Writes changes to the share coordinator, and answers the requests that wait for them.
 
-use types::{ErrorCode, Offset, mutant, sometimes};
+use types::{ErrorCode, Offset, sometimes};
 
 use super::window::{Run, State, Stored};
 use super::{Effect, Refusal, SharePartition};
@@ -20,7 +20,7 @@ pub struct StateWrite {
 impl SharePartition {
     pub(super) fn answer(&mut self, token: u64, has_changed: bool, effects: &mut Vec<Effect>) {
         self.has_changes |= has_changed;
-        match has_changed && !mutant!("SHR-07") {
+        match has_changed {
             true => self.waiting.push((token, Stored::No)),
             false => effects.push(Effect::Answer(token, Ok(()))),
         }
@@ -74,9 +74,7 @@ impl SharePartition {
             self.advance(Stored::Writing, Stored::No);
             self.has_changes = true;
             // A new leader would repeat all work that is not stored, so no more is begun.
-            if !mutant!("SHR-unstored") {
-                self.confirmed = Stored::No;
-            }
+            self.confirmed = Stored::No;
         }
     }
 
@@ -95,8 +93,6 @@ impl SharePartition {
                 // A record that waits for its dead letter must not pass for one with an unknown key.
                 run.key = None;
                 run.is_inspected = !run.is_finished();
-            } else if is_over && mutant!("SHR-key") {
-                run.key = None;
             }
         });
     }

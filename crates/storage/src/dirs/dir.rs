@@ -61,7 +61,7 @@ impl LogDir {
             None => Self::format(disk, &path, node_id, cluster_id, fresh_ids).await?,
         };
         let entries = disk.list(&path).await.map_err(StorageError::io(&path))?;
-        if !dir.is_new && first_log(&entries).is_none() && !types::mutant!("OWN-first-start") {
+        if !dir.is_new && first_log(&entries).is_none() {
             // The process that formatted it may have ended before this sync. No log may outlive the file.
             let synced = disk.sync_dir(&path).await;
             synced.map_err(StorageError::io(&path))?;
@@ -178,7 +178,7 @@ impl LogDir {
         let found_node: i32 = value("node.id")
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| damaged("names no node.id"))?;
-        if found_node != node_id.0 && !types::mutant!("STO-32") {
+        if found_node != node_id.0 {
             return Err(foreign(
                 path,
                 &format!("belongs to node {found_node}, this is node {node_id}"),

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use env::{Disk, IoClass};
 use tokio::sync::SemaphorePermit;
 use types::NextOffset;
-use types::mutant;
 
 use crate::config::LogIdentity;
 use crate::dirs::file_budget::FileBudget;
@@ -197,9 +196,7 @@ impl<D: Disk> Directory<D> {
         let Some(journal) = &self.journal else {
             return Ok(());
         };
-        if !mutant!("DEF-sync") {
-            self.write_deferred().await?;
-        }
+        self.write_deferred().await?;
         Box::pin(journal.settle(self.identity.topic_partition())).await
     }
 

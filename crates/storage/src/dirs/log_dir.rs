@@ -123,9 +123,6 @@ fn is_segment(entry: &DiskEntry) -> bool {
 pub async fn is_anothers<D: Disk>(disk: &D, dir: &Path, found: Uuid) -> Result<bool, StorageError> {
     let entries = disk.list(dir).await.map_err(StorageError::io(dir))?;
     let has_segments = entries.iter().any(is_segment);
-    if !has_segments && types::mutant!("STO-stray-without-segments") {
-        return Ok(true);
-    }
     Ok((id_by_state(disk, dir).await?).map_or(!has_segments, |id| id == found))
 }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use env::{Disk, Wall};
 use partition::ProducerRow;
 use tokio::sync::{Mutex, Semaphore};
-use types::{NextOffset, Offset, TopicPartition, Uuid, knob, mutant};
+use types::{NextOffset, Offset, TopicPartition, Uuid, knob};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dirs::committed::CommittedEnds;
@@ -170,9 +170,7 @@ impl<D: Disk> Logs<D> {
         let owners = self.owners.read().unwrap_or_else(PoisonError::into_inner);
         let name = identity.dir_name();
         match owners.get(&name) {
-            Some(owner) if *owner != identity.topic_id && !types::mutant!("OWN-256") => {
-                Err(StorageError::Superseded { name })
-            }
+            Some(owner) if *owner != identity.topic_id => Err(StorageError::Superseded { name }),
             _ => Ok(()),
         }
     }
@@ -309,13 +307,8 @@ impl<D: Disk> Logs<D> {
 
     /// Waits until no other log uses the directory.
     async fn lease(&self, identity: LogIdentity) -> Result<Arc<Directory<D>>, StorageError> {
-        // With the planted bug, nobody waits.
-        let place = match mutant!("STO-22/f") {
-            true => format!("{} {}", identity.dir_name(), identity.topic_id),
-            false => identity.dir_name(),
-        };
         self.check_owner(&identity)?;
-        let lease = self.leases.take(place).await;
+        let lease = self.leases.take(identity.dir_name()).await;
         self.check_owner(&identity)?;
         let parent = self.placement.path_for(identity.topic_partition())?;
         let path = parent.join(identity.dir_name());
@@ -361,7 +354,7 @@ impl<D: Disk> Logs<D> {
     ) -> Result<(), StorageError> {
         // A misdirected write can give a log the `log-state` of another.
         let named = read_metadata(&self.disk, dir.path()).await?;
-        let is_ours = named == Some(dir.identity().topic_id) && !mutant!("OWN-34e74");
+        let is_ours = named == Some(dir.identity().topic_id);
         if is_ours || !is_anothers(&self.disk, dir.path(), found).await? {
             return Err(StorageError::Identity {
                 dir: dir.path().to_path_buf(),
@@ -404,10 +397,7 @@ impl<D: Disk> Logs<D> {
     pub async fn delete_closed(&self, identity: &LogIdentity) -> Result<(), StorageError> {
         let (name, id) = (identity.dir_name(), identity.topic_id);
         let _deletion = self.deletions.lock().await;
-        let _change = match mutant!("STO-late-rename") {
-            true => None,
-            false => Some(self.changes.take(name.clone()).await),
-        };
+        let _change = self.changes.take(name.clone()).await;
         self.placement.remove(identity.topic_partition());
         self.forget_known(identity).await;
         for dir in self.placement.dirs() {
@@ -420,9 +410,7 @@ impl<D: Disk> Logs<D> {
                     remove_dir(&self.disk, &path, &name, id).await?;
                     (self.journal_of(&dir.path)).forget(identity.topic_partition(), &name);
                 }
-                Ok(None) if !mutant!("OWN-4baa7") => {
-                    self.delete_unfinished(&path, identity).await?
-                }
+                Ok(None) => self.delete_unfinished(&path, identity).await?,
                 _ => {}
             }
             // A new topic with the same name may have renamed it.

@@ -245,9 +245,7 @@ impl Placement {
     fn check_not_lost(&self, assignment: Assignment) -> Result<(), StorageError> {
         let is_lost = match assignment {
             // The controller will say so when it hears of the failure.
-            Assignment::Unknown { working_dirs } => {
-                self.online().count() < working_dirs && !types::mutant!("OWN-19df9")
-            }
+            Assignment::Unknown { working_dirs } => self.online().count() < working_dirs,
             Assignment::Directory(_) => false,
             Assignment::Lost => true,
         };
@@ -290,9 +288,7 @@ impl<D: Disk> Logs<D> {
         }
         placement.check_not_lost(assignment)?;
         // A newer topic with this name would keep the lease for ever.
-        if !types::mutant!("OWN-34c74") {
-            self.check_owner(identity)?;
-        }
+        self.check_owner(identity)?;
         let _lease = self.leases.take(identity.dir_name()).await;
         let _turn = self.budget.turn().await;
         let mut copies = Vec::new();

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use env::{Disk, File, IoClass, OpenMode, OpenOptions, SyncKind};
 use futures_util::future::{join, join_all};
-use types::{knob, mutant};
+use types::knob;
 
 use crate::config::LogIdentity;
 use crate::dirs::dir::{mark_deleted, remove_all};
@@ -278,7 +278,7 @@ impl<D: Disk> Relocation<D> {
         let _turn = self.logs.budget.turn().await;
         let (disk, path) = (&self.logs.disk, self.source.join(name));
         // Nothing checks these bytes, and the page cache can have an old copy of a direct write.
-        let from = match name.ends_with(names::LOG) && !mutant!("MOV-stale") {
+        let from = match name.ends_with(names::LOG) {
             true => files::open_direct(disk, &path).await?,
             false => disk.open(&path, OpenOptions::READ).await?,
         };
@@ -320,7 +320,7 @@ impl<D: Disk> Relocation<D> {
 
 /// A directory that has failed stays offline until a restart, even if its disk works again.
 fn check_target(dir: &DataDir) -> Result<(), StorageError> {
-    match dir.is_online() || mutant!("MOV-offline") {
+    match dir.is_online() {
         true => Ok(()),
         false => Err(dir.offline_error()),
     }

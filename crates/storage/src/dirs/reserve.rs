@@ -23,7 +23,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use env::{Allocation, Disk, File, OpenOptions};
-use types::mutant;
 
 use crate::dirs::space::Pressure;
 use crate::dirs::spare_inodes::SpareInodes;
@@ -194,7 +193,7 @@ impl<D: Disk> Reserve<D> {
         self.is_exhausted |= total < half + margin || self.failures >= FAILURES_MAX;
         if ran_out || self.is_exhausted != was_exhausted {
             let is_needed = ran_out || free < self.step();
-            if self.is_exhausted && is_needed && !mutant!("OWN-4a8e4") {
+            if self.is_exhausted && is_needed {
                 let kept = self.held.saturating_sub(self.step());
                 self.shrink_to(kept.max(self.bytes / 16)).await?;
             }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use env::Disk;
 use partition::{EpochCache, EpochEntry, LogState, ProducerState};
-use types::{LeaderEpoch, NextOffset, Offset, mutant, sometimes};
+use types::{LeaderEpoch, NextOffset, Offset, sometimes};
 
 use crate::dirs::directory::Directory;
 use crate::format::index::{IndexBuilder, SegmentIndex};
@@ -163,7 +163,7 @@ impl Checkpoints {
 
     /// Whether upkeep can write the newest one, now that the log is durable up to `durable`.
     pub(crate) fn is_due(&self, durable: Mark) -> bool {
-        let is_durable = |mark: Mark| mark.offset <= durable.offset || mutant!("STO-checkpoint");
+        let is_durable = |mark: Mark| mark.offset <= durable.offset;
         self.waiting.is_some() && self.newest.is_some_and(is_durable)
     }
 
@@ -310,7 +310,7 @@ impl<D: Disk> Log<D> {
             return None;
         }
         let block = source.bytes(end - u64::from(len), len as usize).await;
-        if records::crc32c(&block.ok()?) != checkpoint.block_crc && !mutant!("STO-checkpoint/b") {
+        if records::crc32c(&block.ok()?) != checkpoint.block_crc {
             return None;
         }
         let (scanned, builder) = scan_from(source, expected, checkpoint).await.ok()?;

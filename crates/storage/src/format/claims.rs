@@ -29,7 +29,7 @@ use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use env::Disk;
-use types::{NextOffset, mutant};
+use types::NextOffset;
 
 use crate::format::digests::{self, digest};
 use crate::format::proof::{WAYPOINTS_MAX, Waypoint};
@@ -216,9 +216,7 @@ impl Claim {
 
     /// Recovery would take zeros in the records without a digest for a torn write.
     pub(crate) fn lacks_digests(&self) -> bool {
-        self.confirmed != self.intended
-            && self.digests_from > self.confirmed.position
-            && !mutant!("STO-01/huge")
+        self.confirmed != self.intended && self.digests_from > self.confirmed.position
     }
 
     /// The position of the claim's slot in the file.
@@ -368,18 +366,15 @@ impl Claim {
         let is_here = |it: &PartialSector| it.end / SECTOR as u32 == position / SECTOR as u32;
         let is_new = match self.partial.iter().find(|it| it.end == end && is_here(it)) {
             // The digest of the last sector can fit by chance, or include a later write that was cut off.
-            Some(last) if !mutant!("OWN-digest") => last.crc == crc,
-            _ => expected == Some(&digest(&whole)),
+            Some(last) => last.crc == crc,
+            None => expected == Some(&digest(&whole)),
         };
         if is_new {
             return SectorState::New;
         }
         let never_written = position >= self.confirmed.position && whole == [0u8; SECTOR];
-        let is_earlier = |partial: &PartialSector| {
-            let filled = partial.end as usize % SECTOR;
-            let ends_there = mutant!("STO-01/d") && whole[filled..].iter().all(|byte| *byte == 0);
-            is_here(partial) && partial.end <= end && (partial.crc == crc || ends_there)
-        };
+        let is_earlier =
+            |partial: &PartialSector| is_here(partial) && partial.end <= end && partial.crc == crc;
         match expected {
             _ if never_written || self.partial.iter().any(is_earlier) => SectorState::Missing,
             Some(_) => SectorState::Garbage,

@@ -1,7 +1,5 @@
 //! The digests of sectors, which [`crate::format::claims`] keeps. Every written byte passes through here.
 
-use types::mutant;
-
 use crate::format::claims::SECTOR;
 
 /// The CRC-32C of a sector that was never written.
@@ -51,7 +49,7 @@ fn avoid(digest: &mut u16, sector: &[u8; SECTOR], old: impl Iterator<Item = u32>
     }
     // A sector that only got zeros needs its digest. Without it, it would always count as missing.
     let crc = records::crc32c(sector);
-    if old.clone().all(|it| it != crc) && !mutant!("OWN-digest/b") {
+    if old.clone().all(|it| it != crc) {
         while is_taken(*digest) {
             *digest = digest.wrapping_add(1);
         }

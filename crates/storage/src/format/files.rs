@@ -58,9 +58,7 @@ pub(crate) async fn replace<D: Disk>(disk: &D, path: &Path, contents: Bytes) -> 
     let length = contents.len() as u64;
     file.write_at(0, vec![contents]).await?;
     file.set_len(length).await?;
-    if !types::mutant!("STO-36") {
-        file.sync(SyncKind::All).await?;
-    }
+    file.sync(SyncKind::All).await?;
     disk.rename(temporary, path).await
 }
 

@@ -16,7 +16,6 @@
 //! costs its run. `scan` says what happens to batches for which no value was stored.
 
 use records::BatchHeader;
-use types::mutant;
 
 use crate::format::index::chain;
 use crate::format::state::Mark;
@@ -85,7 +84,7 @@ pub(crate) fn proven_len(interval: &[u8], seed: u32, tag: u32) -> usize {
     {
         value = chain(value, &header);
         end += header.total_size();
-        if value == tag || mutant!("STO-22/b") {
+        if value == tag {
             proven = end;
         }
     }

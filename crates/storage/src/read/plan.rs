@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use env::Disk;
 use records::{BatchHeader, HEADER_SIZE};
-use types::{NextOffset, Offset, knob, mutant};
+use types::{NextOffset, Offset, knob};
 
 use crate::error::ReadError;
 use crate::log::{Health, Log};
@@ -99,7 +99,7 @@ impl<D: Disk> Log<D> {
                 end,
             });
         }
-        let max = if mutant!("STO-18") { end } else { max.min(end) };
+        let max = max.min(end);
         let max = self.damage.readable_to(from, max)?;
         if !from.is_before(max) {
             return Ok(ReadPlan::memory(Vec::new(), None));

@@ -24,7 +24,7 @@ use env::{Disk, OpenMode};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::error::ReadError;
 use crate::format::index::{SegmentIndex, Span};
@@ -205,8 +205,7 @@ impl<D: Disk> ReadAhead<D> {
         sometimes!(Rare: "a fetch finds its read prepared");
         // Another consumer may have caused it, for example one that gets open transactions.
         found.reading.await.filter(|read| {
-            (1..=plan.max_bytes).contains(&read.bytes.len())
-                && (read.next.end_before() <= plan.max || mutant!("FET-prepared/b"))
+            (1..=plan.max_bytes).contains(&read.bytes.len()) && read.next.end_before() <= plan.max
         })
     }
 
@@ -346,15 +345,13 @@ impl<D: Disk> Piece<D> {
     }
 
     fn is_of(&self, plan: &FilePlan<D>) -> bool {
-        std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.source.file)) || mutant!("STO-22/e")
+        std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.source.file))
     }
 }
 
 impl<D: Disk> Prepared<D> {
     fn is_for(&self, plan: &FilePlan<D>) -> bool {
-        self.from == plan.from
-            && (std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.source.file))
-                || mutant!("FET-prepared"))
+        self.from == plan.from && std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.source.file))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use records::BatchHeader;
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::error::ReadError;
 use crate::format::index::{SegmentIndex, Span, interval_at};
@@ -77,7 +77,7 @@ impl<S: SegmentSource> SegmentPlan<S> {
         let start = exact.map(|it| it as usize).or(self.position(self.from.0));
         let left = (self.row().size as usize).saturating_sub(start.unwrap_or(0));
         // Zero would mean that the next partition has the first batch of the fetch.
-        let least = usize::from(self.min_one && !mutant!("OWN-zero-limit"));
+        let least = usize::from(self.min_one);
         self.max_bytes.min(left).max(least)
     }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use records::BatchHeader;
 use records::layout::verify_crc;
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset};
 
 use crate::error::ReadError;
 use crate::format::index::Span;
@@ -61,7 +61,7 @@ impl Wanted {
             if at > part.end || !fits || header.next_offset() > self.max {
                 return Ok((part, next));
             }
-            if verify_crc(&bytes[at..end]).is_err() && !mutant!("STO-01/c") {
+            if verify_crc(&bytes[at..end]).is_err() {
                 if is_first {
                     let first = from.min(header.base_offset);
                     return damaged(first, header.next_offset(), "checksum mismatch");

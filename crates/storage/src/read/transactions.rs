@@ -12,7 +12,7 @@
 
 use env::Disk;
 use partition::{AbortedTransaction, ProducerState};
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset};
 
 use crate::error::ReadError;
 use crate::format::index::TxnEntry;
@@ -64,10 +64,8 @@ impl<D: Disk> Log<D> {
             if row.base > from.0 && row.unstable >= upto.0 {
                 return plan;
             }
-            let has_none = (segment.index().get()).map_or_else(
-                || types::mutant!("TXN-39"),
-                |index| index.txns.is_empty() && index.unknown_outcomes.is_empty(),
-            );
+            let has_none = (segment.index().get())
+                .is_some_and(|index| index.txns.is_empty() && index.unknown_outcomes.is_empty());
             if !has_none {
                 let at = Offset(row.base.max(from.0));
                 plan.closed.push(self.file_plan(at, upto, 0, true));
@@ -100,9 +98,6 @@ impl<D: Disk> AbortedPlan<D> {
         let (mut out, mut unknown) = (self.active, Vec::new());
         for mut plan in self.closed {
             if plan.source.loaded_index().is_none() {
-                if mutant!("CMP-12") {
-                    continue;
-                }
                 plan.source.set_own_index(IndexCell::default());
             }
             let index = plan.index().await?;

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use env::{Disk, File, SyncKind};
 use partition::LogState;
-use types::mutant;
 
 use crate::error::StorageError;
 use crate::format::epochs;
@@ -41,7 +40,7 @@ impl<D: Disk> Log<D> {
         self.flush().await?;
         dir.settle().await.map_err(|it| it.at(dir.path()))?;
         let sound = self.health() == Health::Online && self.progress.durable() == self.tail.mark();
-        if !sound && !mutant!("STO-07") {
+        if !sound {
             let kind = std::io::ErrorKind::Other;
             return Err(StorageError::io(self.dir())(kind.into()));
         }

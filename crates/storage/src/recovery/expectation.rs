@@ -2,7 +2,7 @@
 //! from the next segment.
 
 use records::BatchHeader;
-use types::{LeaderEpoch, NextOffset, Offset, mutant};
+use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::format::claims::{Claim, Claims};
 use crate::format::epoch_note::EpochNote;
@@ -119,7 +119,7 @@ impl Expectation<'_> {
     /// log begins with such a batch, at the same position and offset as every other log.
     pub(crate) fn is_stray_metadata(&self, header: &BatchHeader) -> bool {
         let is_of_quorum = header.attributes.is_control() && !header.attributes.is_transactional();
-        is_of_quorum && !self.is_metadata && !mutant!("OWN-acae1")
+        is_of_quorum && !self.is_metadata
     }
 
     /// Whether the batch at `offset` can have this leader epoch, after one with the epoch `last`. The checksum
@@ -135,8 +135,8 @@ impl Expectation<'_> {
             || (self.epoch_note.epoch_at(offset.position())).is_none_or(|it| it == epoch);
         epoch >= last
             && match self.claimed(offset) {
-                Claimed::Absent => is_plausible && is_noted() || mutant!("OWN-48"),
-                Claimed::Unknown => is_plausible || mutant!("OWN-48/b"),
+                Claimed::Absent => is_plausible && is_noted(),
+                Claimed::Unknown => is_plausible,
                 _ => true,
             }
     }

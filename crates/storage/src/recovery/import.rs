@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use env::{Disk, Wall};
 use partition::{EpochCache, LogState};
-use types::{LeaderEpoch, NextOffset, Offset, mutant};
+use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::error::StorageError;
 use crate::format::claims::{Claim, Claims};
@@ -41,9 +41,9 @@ impl<D: Disk> Log<D> {
         let (log_start, gaps_to) = self.start_without_state(first, is_ours, alarms).await?;
         let last_claim = claim.map_or(first_claim(now), |it| it.number);
         // Compaction may have replaced the segment of the claim. Then only its offset still holds.
-        let outdated = claim.map(|it| it.intended).filter(|end| {
-            NextOffset(end.segment) < gaps_to && end.offset <= gaps_to && !mutant!("OWN-3d1b2f")
-        });
+        let outdated = claim
+            .map(|it| it.intended)
+            .filter(|end| NextOffset(end.segment) < gaps_to && end.offset <= gaps_to);
         let claim = claim.filter(|_| outdated.is_none());
         // Without a segment, the log is empty.
         let start = listing.segments.first().copied().unwrap_or(log_start.0);

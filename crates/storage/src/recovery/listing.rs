@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use env::{Disk, EntryKind};
-use types::{Uuid, mutant};
+use types::Uuid;
 
 use crate::error::StorageError;
 use crate::format::bad_sectors;
@@ -55,7 +55,7 @@ pub(crate) async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, Stora
             names::CLAIMS => listing.claims = true,
             names::STATE => listing.state = true,
             // The quorum can be writing its own files while its log is opened again.
-            _ if name.starts_with("quorum-") && !mutant!("OWN-854") => {}
+            _ if name.starts_with("quorum-") => {}
             _ if name.ends_with(&format!(".{}", names::TEMPORARY)) => listing.temporary.push(name),
             _ => match parse_segment_file(&name) {
                 Some((base, names::SNAPSHOT)) => listing.snapshots.push(base),

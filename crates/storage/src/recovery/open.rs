@@ -20,7 +20,7 @@ use env::{Disk, File, IoClass, OpenOptions, SyncKind, Wall};
 use partition::{EpochCache, LogState};
 use records::BatchHeader;
 use records::layout;
-use types::{LeaderEpoch, NextOffset, Offset, Uuid, mutant, sometimes};
+use types::{LeaderEpoch, NextOffset, Offset, Uuid, sometimes};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dirs::directory::Directory;
@@ -213,10 +213,8 @@ impl<D: Disk> Log<D> {
             sometimes!(Common: "a log opens after a clean stop");
             log.upkeep.opened_clean();
             log.checkpoints.opened_clean(log.tail.mark());
-            if !mutant!("OWN-382") {
-                let active = log.segments.active().base();
-                log.delete_old_segments(&listing, active).await?;
-            }
+            let active = log.segments.active().base();
+            log.delete_old_segments(&listing, active).await?;
         } else {
             // The directory's own name may not be durable yet.
             log.dir.sync_parent().await?;
@@ -306,11 +304,6 @@ impl<D: Disk> Log<D> {
         };
         match StateFile::decode(&bytes) {
             Ok(state) => Ok(Some(state)),
-            Err(_) if mutant!("STO-05") => {
-                let (dir, config) = (self.dir.clone(), self.config.clone());
-                let log = Log::empty(dir, config, Wall(0));
-                Ok(Some(log.state_at(log.progress.durable())))
-            }
             Err(reason) => {
                 sometimes!(Uncommon: "log-state is damaged");
                 alarms.push(format!(
@@ -400,7 +393,7 @@ impl<D: Disk> Log<D> {
         state: &StateFile,
         claims: &Claims,
     ) -> Option<LogState> {
-        if listing.clean == mutant!("STO-45") {
+        if !listing.clean {
             return None;
         }
         let bytes = self.dir.read(names::CLEAN).await.ok()??;
@@ -691,12 +684,6 @@ impl<D: Disk> Log<D> {
         // Missing records before the start of the log do not matter, but offsets must not be used
         // twice.
         let end = scanned.end.max(self.start.offset().end_before());
-        // With the planted bug, the offset after the last good batch is used twice.
-        let lost = scanned
-            .faulty
-            .last()
-            .map(|(range, _)| range.from.end_before());
-        let end = lost.filter(|_| mutant!("STO-28")).unwrap_or(end);
         if end > scanned.end {
             sometimes!(Rare: "recovery ends before the log start");
             state.producers.skip_deleted_batches();
@@ -708,9 +695,7 @@ impl<D: Disk> Log<D> {
             self.segments.roll(mark, next, now);
             self.segments.closed_on_disk(1);
             self.write_index(base).await?;
-            if !mutant!("OWN-b100176/c") {
-                self.keep_snapshot(end.0, &state);
-            }
+            self.keep_snapshot(end.0, &state);
             self.start_at(self.segment_start(end.0), Bytes::new());
             return Ok(state);
         }
@@ -738,7 +723,7 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), StorageError> {
         let end = self.log_end_offset();
         self.aging.ages.truncate(end);
-        let last_claim = last_claim + CLAIMS_SKIPPED * u64::from(!mutant!("JRN-skip"));
+        let last_claim = last_claim + CLAIMS_SKIPPED;
         if !self.has_checkpoint() {
             self.dir.remove(names::CHECKPOINT).await?;
         }
@@ -767,7 +752,7 @@ impl<D: Disk> Log<D> {
 /// Compares topic ids. A directory without an id is accepted.
 fn check_identity(dir: &Path, found: Option<Uuid>, expected: Uuid) -> Result<(), StorageError> {
     match found {
-        Some(found) if found != expected && !mutant!("STO-22") => Err(StorageError::Identity {
+        Some(found) if found != expected => Err(StorageError::Identity {
             dir: dir.to_path_buf(),
             found,
             expected,

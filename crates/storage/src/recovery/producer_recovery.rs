@@ -7,14 +7,13 @@
 
 use env::Disk;
 use partition::{EpochCache, LogState, ProducerState};
-use types::{Mono, NextOffset, Offset, mutant, sometimes};
+use types::{Mono, NextOffset, Offset, sometimes};
 
 use crate::error::StorageError;
 use crate::format::names::{self, segment_file};
 use crate::format::state::{FaultyRange, SegmentRow};
 use crate::log::Log;
-use crate::recovery::listing::{Listing, list};
-use crate::recovery::open::Recovered;
+use crate::recovery::listing::Listing;
 use crate::recovery::scan::damage;
 use crate::upkeep::snapshots::Snapshots;
 
@@ -62,7 +61,7 @@ impl<D: Disk> Log<D> {
                         can be appended again: check the disk");
                 }
                 range.from = range.from.max(self.start.offset());
-                if range.to > from && !mutant!("OWN-replay") && self.damage.add(range) {
+                if range.to > from && self.damage.add(range) {
                     sometimes!(Uncommon: "the replay of producers meets damage");
                     let place = format!("{}: its producers cannot be restored", path.display());
                     alarms.push(damage(&range, &place));
@@ -70,38 +69,6 @@ impl<D: Disk> Log<D> {
             }
         }
         Ok(state)
-    }
-
-    /// Continues after a rollback with what the log has in memory. The broker opens the log again
-    /// instead, and calls this only with the planted bugs that this would hide.
-    ///
-    /// # Errors
-    /// The disk fails, or is still full.
-    pub async fn resume(mut self, epochs: EpochCache) -> Result<(Log<D>, Recovered), StorageError> {
-        let dir = self.dir.clone();
-        let _turn = dir.turn().await;
-        self.look_for_room();
-        self.flush().await?;
-        let (listing, end) = (list(dir.disk(), dir.path()).await?, self.tail.mark());
-        let (active, mut alarms) = (Some(self.segments.active().row(end)), Vec::new());
-        let snapshots = std::mem::take(&mut self.snapshots);
-        let state = self.rebuild_state(
-            &listing,
-            epochs,
-            end.offset,
-            active,
-            NextOffset(0),
-            &mut alarms,
-        );
-        let recovered = Recovered {
-            state: state.await?,
-            high_watermark: self.high_watermark,
-            faulty: self.faulty().to_vec(),
-            alarms,
-            ..Recovered::of_new_log(&self)
-        };
-        self.snapshots = snapshots;
-        Ok((self, recovered))
     }
 
     /// Applies the batches of a segment that end after `from`. Returns the damage in it.
@@ -160,7 +127,7 @@ impl<D: Disk> Log<D> {
         let mut kept = Vec::new();
         for at in listing.snapshots.iter().rev().copied().map(NextOffset) {
             let name = segment_file(at.0, names::SNAPSHOT);
-            if found.is_none() && (at <= end || mutant!("STO-14")) {
+            if found.is_none() && at <= end {
                 found = (self.read_snapshot(at).await?).map(|producers| (producers, at));
             }
             if found.is_some() {
@@ -172,9 +139,6 @@ impl<D: Disk> Log<D> {
             }
         }
         self.snapshots = Snapshots::new(kept);
-        if found.is_none() && mutant!("OWN-8c6c5d") {
-            return Ok((ProducerState::default(), self.start.offset().end_before()));
-        }
         Ok(found.unwrap_or_default())
     }
 }

@@ -15,7 +15,7 @@ use env::Disk;
 use partition::{BatchMeta, LogState};
 use records::BatchHeader;
 use records::layout::HEADER_SIZE;
-use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant, sometimes};
+use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, sometimes};
 
 use crate::format::batch_meta;
 use crate::format::checkpoint::Checkpoint;
@@ -156,9 +156,7 @@ impl<D: Disk> Scan<'_, D> {
             }
             if let Err(flaw) = read {
                 sometimes!(Uncommon: "recovery refuses a stretch of batches");
-                if !mutant!("STO-22/d") {
-                    self.restore(before);
-                }
+                self.restore(before);
                 self.out.hole.get_or_insert(flaw);
             }
             self.at = to.position;
@@ -199,7 +197,7 @@ impl<D: Disk> Scan<'_, D> {
             }
             chain = index::chain(chain, &header);
         }
-        if self.at == to.position && (chain == to.chain || mutant!("STO-22/c")) {
+        if self.at == to.position && chain == to.chain {
             return Ok(first);
         }
         sometimes!(Uncommon: "recovery finds sound batches without their proof" if first.is_none());
@@ -215,7 +213,7 @@ impl<D: Disk> Scan<'_, D> {
         if claimed == Claimed::Intended && self.is_unfinished().await {
             claimed = Claimed::Unfinished;
         }
-        verdict(claimed, flaw.found, true) == Verdict::Truncate || mutant!("STO-03")
+        verdict(claimed, flaw.found, true) == Verdict::Truncate
     }
 
     /// Reads what follows the last waypoint.
@@ -312,8 +310,7 @@ impl<D: Disk> Scan<'_, D> {
         {
             sometimes!(Rare: "recovery drops a leader epoch without records");
             // This replica led an epoch without records, and then fetched records of an older one.
-            let epochs = &mut out.state.epochs;
-            epochs.truncate_from_end(latest.start.end_before(), header.next_offset());
+            (out.state.epochs).truncate_from_end(latest.start.end_before());
         }
         if let Some(aborted) = out.state.apply(Mono::default(), epoch, base, meta).aborted {
             self.builder.note_aborted(aborted.into());
@@ -373,10 +370,7 @@ impl<D: Disk> Scan<'_, D> {
     /// What is at the next position: its header if there is one, and its effect if it is valid.
     async fn examine(&mut self) -> (Found, Option<BatchHeader>, Option<BatchMeta>) {
         let (at, len) = (u64::from(self.at), self.source.len());
-        let unreadable = |header| match mutant!("STO-31") {
-            true => (Found::Nothing, None, None),
-            false => (Found::Unreadable, header, None),
-        };
+        let unreadable = |header| (Found::Unreadable, header, None);
         let Ok(head) = self.source.bytes(at, HEADER_SIZE).await else {
             return unreadable(None);
         };
@@ -392,9 +386,6 @@ impl<D: Disk> Scan<'_, D> {
         };
         let meta = match self.source.valid_batch(at, &header).await {
             Ok(Some(batch)) => batch_meta::of_batch(&header, &batch),
-            Ok(None) if at + header.total_size() as u64 <= len && mutant!("STO-01") => {
-                batch_meta::of_header(&header)
-            }
             Ok(None) => return (Found::Invalid, Some(header), None),
             Err(_) => return unreadable(Some(header)),
         };
@@ -408,9 +399,6 @@ impl<D: Disk> Scan<'_, D> {
     /// written. Then incomplete batches are torn. Garbage alone could be later damage, and an
     /// unreadable sector proves nothing.
     async fn is_unfinished(&mut self) -> bool {
-        if mutant!("STO-01/b") {
-            return true;
-        }
         let Some(claim) = self.expected.claim() else {
             return false;
         };
@@ -419,7 +407,7 @@ impl<D: Disk> Scan<'_, D> {
             // An earlier recovery has cut the file here, and was interrupted.
             return true;
         }
-        (claim.has_missing_sector(self.source).await).unwrap_or_else(|_| mutant!("STO-31"))
+        (claim.has_missing_sector(self.source).await).unwrap_or(false)
     }
 }
 

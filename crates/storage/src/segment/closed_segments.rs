@@ -8,7 +8,7 @@ use env::{Disk, File, OpenOptions};
 use partition::BatchMeta;
 use records::BatchHeader;
 use records::layout::verify_crc;
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::dirs::directory::Directory;
 use crate::error::StorageError;
@@ -121,7 +121,7 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), StorageError> {
         let is_old = |base| base < active && self.segments.get(base).is_none();
         let old = Vec::from_iter(listing.side_files.iter().filter(|(base, _)| is_old(*base)));
-        if !old.is_empty() && !mutant!("OWN-unsynced-state") {
+        if !old.is_empty() {
             // After a kill, `log-state` may not be durable yet. The old one needs these files.
             self.dir.sync().await?;
         }
@@ -152,9 +152,8 @@ impl<D: Disk> Log<D> {
         if index.tags.is_empty() {
             return Ok(false);
         }
-        if !mutant!("STO-indexes/e")
-            && (confirm_aborts(&self.dir, row, &mut index).await.is_err()
-                || !index.unknown_outcomes.is_empty())
+        if confirm_aborts(&self.dir, row, &mut index).await.is_err()
+            || !index.unknown_outcomes.is_empty()
         {
             // The old files may be sound, or the disk may recover. The first read of the segment tries again.
             return Ok(true);
@@ -380,7 +379,7 @@ pub(crate) async fn write_tags_last<D: Disk>(
 ) -> io::Result<()> {
     for (suffix, bytes) in index.files(dir.index_seed(chain)) {
         let path = dir.segment_file(base, suffix);
-        match suffix == names::TAGS && !mutant!("STO-indexes/c") {
+        match suffix == names::TAGS {
             true => files::replace(dir.disk(), &path, bytes).await?,
             false => match write_side_file(dir.disk(), &path, bytes.clone()).await {
                 // A write to a part of an unreadable block fails. A new file has other blocks.

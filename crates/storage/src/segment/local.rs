@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use env::{Disk, File, IoClass, OpenMode, OpenOptions};
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset};
 
 use crate::dirs::directory::Directory;
 use crate::error::ReadError;
@@ -171,7 +171,7 @@ impl<D: Disk> SegmentSource for LocalSource<D> {
 
     /// A truncation changes even files that are already open.
     fn is_outdated(&self) -> bool {
-        self.dir.is_outdated() && !mutant!("STO-25/c")
+        self.dir.is_outdated()
     }
 }
 
@@ -212,7 +212,6 @@ impl<D: Disk> LocalSource<D> {
     /// Checks that the opened files still belong to this segment.
     fn check_not_replaced(&self) -> Result<(), SourceError> {
         match self.replaced.get() {
-            Some(()) if self.dir.is_outdated() && mutant!("STO-25/c") => Ok(()),
             Some(()) => Err(SourceError::Replaced),
             None => Ok(()),
         }
@@ -259,8 +258,8 @@ impl<D: Disk> LocalSource<D> {
         )
         .await;
         let mut index = built.map_err(|error| self.io(&error))?;
-        let is_confirmed = mutant!("STO-indexes/d")
-            || (confirm_aborts(&self.dir, &self.layout.row, &mut index).await).unwrap_or(false);
+        let is_confirmed =
+            (confirm_aborts(&self.dir, &self.layout.row, &mut index).await).unwrap_or(false);
         // Otherwise the old files may be worth more.
         if is_confirmed && index.has_all_tags() {
             *lock(&self.file.rebuilt_index) = Some(Box::new(index.clone()));

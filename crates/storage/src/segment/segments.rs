@@ -5,7 +5,7 @@
 
 use env::{Disk, Wall};
 use partition::LogState;
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset};
 
 use crate::format::index::{IndexBuilder, SegmentIndex, TxnEntry};
 use crate::format::state::{Mark, SegmentRow};
@@ -162,9 +162,7 @@ impl<D: Disk> Segments<D> {
     /// If the segment of `place` is closed on the disk.
     pub(crate) fn roll_back(&mut self, place: Place, seed: u32, interval: u32) {
         if self.active.base() == place.mark.segment {
-            if !mutant!("STO-15") {
-                self.active.restore(place);
-            }
+            self.active.restore(place);
             return;
         }
         let at = self.position(place.mark.segment);

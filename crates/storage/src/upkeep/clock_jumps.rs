@@ -17,7 +17,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, BufMut, Bytes};
 use env::Clock;
-use types::{Now, mutant};
+use types::Now;
 
 /// The two clocks are not read at the same instant.
 const JUMP_MS_MIN: i64 = 100;
@@ -95,7 +95,7 @@ fn read(clock: &impl Clock) -> Now {
 impl State {
     fn lead_ms(&mut self, now: Now, limit_ms: i64) -> i64 {
         let now_ms = self.observe(now);
-        if self.is_off || mutant!("OWN-trusts-clock-jump") {
+        if self.is_off {
             return 0;
         }
         let counts = |it: &&Jump| now_ms.saturating_sub(it.at_ms) <= limit_ms.min(it.doubt_ms);

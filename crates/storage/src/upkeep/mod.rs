@@ -41,7 +41,7 @@ use std::path::PathBuf;
 
 use env::Disk;
 use futures_util::future::BoxFuture;
-use types::{NextOffset, mutant, sometimes};
+use types::{NextOffset, sometimes};
 
 use crate::dirs::space::Pressure;
 use crate::format::index::SegmentIndex;
@@ -102,7 +102,7 @@ impl<D: Disk> Log<D> {
             let mut completed = Completed::default();
             let all = async {
                 let names_durable_batches = round.replaces_state() || round.checkpoint.is_some();
-                if names_durable_batches && !mutant!("JRN-settle/b") {
+                if names_durable_batches {
                     dir.settle().await?;
                 }
                 round.prepare_gaps(&dir).await?;
@@ -126,7 +126,7 @@ impl<D: Disk> Log<D> {
             Some(_) if self.health != Health::Offline => {
                 sometimes!(Uncommon: "a job repeats upkeep that has failed");
                 self.upkeep.round_failed = true;
-                self.upkeep.state_changed |= !mutant!("STO-upkeep/c");
+                self.upkeep.state_changed = true;
                 None
             }
             Some(_) | None => None,
@@ -187,7 +187,7 @@ impl<D: Disk> Log<D> {
         let snapshots = self.snapshots.due(end);
         for (path, _) in &snapshots {
             // Recovery may have found a damaged snapshot with this name.
-            (self.upkeep.removals).retain(|it| it != path || mutant!("OWN-repaired-snapshot"));
+            (self.upkeep.removals).retain(|it| it != path);
         }
         let removals_max = match self.health {
             // A full log gets a job only twice a second.

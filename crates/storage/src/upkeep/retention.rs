@@ -7,7 +7,7 @@
 
 use env::{Disk, Wall};
 use partition::LogState;
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::format::names;
 use crate::log::Log;
@@ -62,9 +62,7 @@ impl<D: Disk> Log<D> {
         lead_ms: i64,
     ) -> Retained {
         // One of them may still have been active when the start moved to its end.
-        if !mutant!("OWN-emptied") {
-            self.drop_segments_before_start();
-        }
+        self.drop_segments_before_start();
         let limits = Limits {
             ms: match self.config.retention_ms {
                 ..0 => -1,
@@ -149,20 +147,14 @@ impl<D: Disk> Log<D> {
                 break;
             }
             if !is_before_start(segment, self.start.wanted()) {
-                let left = match mutant!("CMP-below-retention") {
-                    true => size,
-                    false => size - u64::from(row.size),
-                };
-                let too_many = cap.is_some_and(|cap| left >= cap) && !mutant!("CMP-ignores-size");
-                let is_committed = row.next <= high_watermark.0 || mutant!("CMP-16");
+                let left = size - u64::from(row.size);
+                let too_many = cap.is_some_and(|cap| left >= cap);
+                let is_committed = row.next <= high_watermark.0;
                 sometimes!(Common: "retention stops at the high watermark" if !is_committed);
                 if !is_committed || !(limits.expires(row.latest(), now) || too_many) {
                     break;
                 }
                 start = start.max(Offset(row.next));
-                if row.next < high_watermark.0 && mutant!("CMP-one-too-many") {
-                    start = Offset(row.next + 1);
-                }
                 removed += 1;
             }
             size -= u64::from(row.size);

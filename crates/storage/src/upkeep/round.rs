@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::Disk;
 use partition::ProducerState;
-use types::{Offset, mutant, sometimes};
+use types::{Offset, sometimes};
 
 use crate::dirs::directory::Directory;
 use crate::format::checkpoint::Unwritten;
@@ -88,19 +88,12 @@ impl Round {
                 .await;
             let written = files::replace(dir.disk(), path, bytes).await;
             written.map_err(step("writing a snapshot"))?;
-            if self.syncs_snapshots && !mutant!("OWN-b100176/b") {
+            if self.syncs_snapshots {
                 sync_dir(dir).await?;
             }
             completed.snapshots += 1;
         }
-        if let Some(swap) = self.swaps.first()
-            && mutant!("STO-43")
-        {
-            place(dir, swap).await?;
-        }
-        if let Some(state) = &self.state
-            && !(self.start.is_some() && mutant!("CMP-20"))
-        {
+        if let Some(state) = &self.state {
             replace(dir, names::STATE, state).await?;
             sync_dir(dir).await?;
         }

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use env::Disk;
 use partition::{DELETED_BATCHES_MAX, ProducerState};
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::error::StorageError;
 use crate::format::{names, producer_snapshot};
@@ -71,7 +71,7 @@ impl Snapshots {
     /// The first offset whose segment must stay if the log starts at `log_start`.
     pub(crate) fn needed_from(&self, log_start: Offset) -> Offset {
         let newest = self.kept.last().copied().unwrap_or_default().position();
-        if !self.waiting.is_empty() && newest < log_start && !mutant!("OWN-b100176") {
+        if !self.waiting.is_empty() && newest < log_start {
             return newest;
         }
         log_start
@@ -117,7 +117,7 @@ impl<D: Disk> Log<D> {
         first: NextOffset,
         usable: NextOffset,
     ) -> Result<(), StorageError> {
-        if first == NextOffset(0) || mutant!("STO-deleted-producers") {
+        if first == NextOffset(0) {
             return Ok(());
         }
         // The oldest snapshot remembers the most of them.
@@ -147,7 +147,7 @@ impl<D: Disk> Log<D> {
     ) -> Result<Option<ProducerState>, StorageError> {
         let name = names::segment_file(at.0, names::SNAPSHOT);
         let bytes = match self.dir.read(&name).await {
-            Err(error) if error.is_starved() || mutant!("STO-31/b") => return Err(error),
+            Err(error) if error.is_starved() => return Err(error),
             Err(_) => self.dir.read_around_bad_sectors(&name).await?,
             Ok(bytes) => bytes,
         };

@@ -19,7 +19,7 @@ use std::io;
 use bytes::Bytes;
 use env::{Disk, Wall};
 use partition::ProducerRow;
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::error::StorageError;
 use crate::format::index;
@@ -114,7 +114,7 @@ impl<D: Disk> Log<D> {
                     self.log_start_offset() == start && end == start.end_before()
                 }
             };
-            if is_stored || mutant!("OWN-150f") {
+            if is_stored {
                 return Ok((self, found));
             }
             sometimes!(Rare: "the disk loses the state of a truncation");
@@ -246,22 +246,14 @@ impl<D: Disk> Log<D> {
         let mut state = self.state_file(end, epochs);
         state.waypoints = waypoints;
         state.truncation = Some(Truncation::End);
-        if !mutant!("REP-30/b") {
-            let epochs = &mut state.epochs;
-            epochs.retain(|entry| entry.start.is_before(end.offset));
-        }
+        (state.epochs).retain(|entry| entry.start.is_before(end.offset));
         state.faulty.retain_mut(|range| {
             sometimes!(Uncommon: "a truncation cuts off damage" if range.to > end.offset);
             range.to = range.to.min(end.offset);
             range.from.is_before(range.to)
         });
         (state.losses.records).take_if(|range| !range.from.is_before(end.offset));
-        if !mutant!("CMP-06") {
-            state.compacted = state.compacted.min(end.offset.position());
-        }
-        if mutant!("STO-25/b") {
-            state.claims_floor = 0;
-        }
+        state.compacted = state.compacted.min(end.offset.position());
         state
     }
 
@@ -312,10 +304,8 @@ impl<D: Disk> Log<D> {
         listing: &Listing,
         state: &StateFile,
     ) -> Result<(), StorageError> {
-        if !mutant!("STO-33/b") {
-            // The new `log-state` must be durable before any record is gone.
-            self.dir.sync().await?;
-        }
+        // The new `log-state` must be durable before any record is gone.
+        self.dir.sync().await?;
         let (end, is_all) = (state.recovery, state.truncation == Some(Truncation::All));
         self.dir.remove(names::CLEAN).await?;
         let last = names::segment_file(end.segment, names::LOG);

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use env::{Disk, File, OpenMode};
-use types::{NextOffset, mutant, sometimes};
+use types::{NextOffset, sometimes};
 
 use crate::dirs::directory::Directory;
 use crate::format::{files, names};
@@ -115,11 +115,8 @@ impl<D: Disk> Deferred<D> {
     }
 
     async fn write_in_turn(&self, dir: Option<&Directory<D>>) -> io::Result<()> {
-        if mutant!("DEF-turn") {
-            return self.write_waiting(dir).await;
-        }
         let mut is_writing = self.turn.lock().await;
-        if std::mem::replace(&mut *is_writing, true) && !mutant!("DEF-cancel") {
+        if std::mem::replace(&mut *is_writing, true) {
             return Err(io::Error::other("an earlier write was cancelled"));
         }
         let written = self.write_waiting(dir).await;
@@ -201,7 +198,7 @@ impl<D: Disk> Deferred<D> {
 
 /// Lays the `missing` pieces over what was read at `start`.
 fn with_pieces(read: Bytes, start: u32, missing: Vec<Piece>) -> Bytes {
-    if missing.is_empty() || mutant!("DEF-read") {
+    if missing.is_empty() {
         return read;
     }
     sometimes!(Uncommon: "a read gets deferred blocks");

@@ -171,20 +171,17 @@ pub(crate) async fn run<D: Disk>(plan: Box<Plan<D>>) -> JobDone<D> {
 
 async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), Failure> {
     let (disk, dir) = (plan.dir.disk(), plan.dir.path());
-    let replaces_state = plan.upkeep.as_ref().is_some_and(|it| it.replaces_state());
-    if plan.is_alone && !(replaces_state && types::mutant!("JRN-settle")) {
+    if plan.is_alone {
         plan.dir.settle().await?;
     }
-    if plan.remove_clean_marker && !types::mutant!("STO-06") {
+    if plan.remove_clean_marker {
         files::remove(disk, &dir.join(names::CLEAN))
             .await
             .map_err(step("removing the marker"))?;
         sync_dir(&plan.dir).await?;
     }
     done.clean_marker_removed = true;
-    if let Some(mark) = plan.cut
-        && !types::mutant!("STO-40")
-    {
+    if let Some(mark) = plan.cut {
         cut(plan, mark).await?;
         done.writer = None;
         plan.dir.grant().set(0);
@@ -214,7 +211,7 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
     }
     if let Some(upkeep) = &plan.upkeep {
         Box::pin(upkeep.run(&plan.dir, &mut done.upkeep)).await?;
-        done.dir_dirty &= !replaces_state;
+        done.dir_dirty &= !upkeep.replaces_state();
     }
     // The probe takes space. Under this pressure, the owner refuses the appends that need any.
     if plan.probe && (plan.dir.has_room_for_files() || plan.dir.identity().is_metadata()) {
@@ -444,9 +441,7 @@ async fn write<D: Disk>(
     let Some(segment) = chunks.first().map(|chunk| chunk.segment) else {
         return Ok(());
     };
-    if !types::mutant!("DEF-order") {
-        plan.dir.write_deferred().await?;
-    }
+    plan.dir.write_deferred().await?;
     writer(plan, done, segment).await?;
     let mut rest = chunks;
     while let Some(first) = rest.first() {
@@ -517,9 +512,6 @@ async fn close_segment<D: Disk>(
     // If a later step fails, this segment takes more batches.
     writer.allocated = writer.allocated.min(u64::from(row.size));
     let file = writer.file.clone();
-    if types::mutant!("STO-33") {
-        replace(&plan.dir, names::STATE, &seal.state).await?;
-    }
     file.set_len(u64::from(row.size))
         .await
         .map_err(step("cutting a segment"))?;
@@ -598,7 +590,7 @@ pub(crate) struct Syncing<D: Disk> {
 impl<D: Disk> Syncing<D> {
     pub(crate) async fn run(&mut self) -> Result<(), Failure> {
         if let Some(claim) = &self.claim {
-            let is_metadata = self.dir.identity().is_metadata() && !types::mutant!("OWN-6637e");
+            let is_metadata = self.dir.identity().is_metadata();
             if is_metadata || claim.lacks_digests() || claim.confirmed.position == 0 {
                 let kind = if is_metadata {
                     SyncKind::Urgent
@@ -609,11 +601,9 @@ impl<D: Disk> Syncing<D> {
             }
             let claims = self.write_claim().await?;
             let data = self.data.clone().expect("a claim is about a file");
-            if !types::mutant!("STO-08") {
-                sync_both(data, claims, self.dir.write_class()).await?;
-            }
+            sync_both(data, claims, self.dir.write_class()).await?;
         }
-        if self.dir_dirty && !types::mutant!("STO-48") {
+        if self.dir_dirty {
             sync_dir(&self.dir).await?;
         }
         Ok(())
@@ -626,7 +616,7 @@ impl<D: Disk> Syncing<D> {
     async fn sync_before_claim(&mut self, kind: SyncKind) -> Result<(), Failure> {
         let data = self.data.clone().expect("a claim is about a file");
         let names = async {
-            match self.dir_dirty && !types::mutant!("STO-48") {
+            match self.dir_dirty {
                 true => sync_dir(&self.dir).await,
                 false => Ok(()),
             }

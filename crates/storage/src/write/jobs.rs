@@ -4,7 +4,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 use env::{Disk, OpenMode};
-use types::{NextOffset, mutant, sometimes};
+use types::{NextOffset, sometimes};
 
 use crate::error::StorageError;
 use crate::format::checkpoint::Checkpoints;
@@ -221,7 +221,7 @@ impl<D: Disk> Log<D> {
             };
             let carry = carry.expect("what was just written is in memory");
             self.progress.set_written(done.written, carry);
-            if !done.is_deferred || mutant!("DEF-written") {
+            if !done.is_deferred {
                 self.progress.reached_file();
             }
         }
@@ -249,9 +249,7 @@ impl<D: Disk> Log<D> {
                 }
                 None
             }
-            Some(failure) if failure.fence && !(mutant!("STO-13/b")) => {
-                Some(self.go_offline(&failure))
-            }
+            Some(failure) if failure.fence => Some(self.go_offline(&failure)),
             Some(failure) => {
                 rolled_back = self.handle_shortage(&failure);
                 Some(failure.shortage())
@@ -321,9 +319,7 @@ impl<D: Disk> Log<D> {
         self.progress.cut();
         self.checkpoints = Checkpoints::default();
         self.epoch_note = EpochNote::default();
-        if !mutant!("STO-11") {
-            self.snapshots.roll_back(target.mark.offset);
-        }
+        self.snapshots.roll_back(target.mark.offset);
         changed.then_some(target.mark.offset)
     }
 }

@@ -247,7 +247,6 @@ impl<E: Env> LogDriver<E> {
             && self.writing.is_none()
             && self.syncing.is_none()
             && self.log.pending_bytes() > 0
-            && !types::mutant!("OWN-hung-disk/f")
         {
             wait.get_or_insert_with(|| pulse.wait());
         }
@@ -302,7 +301,7 @@ impl<E: Env> LogDriver<E> {
         };
         let fence = fence.expect("what ends was begun");
         if let Some(mut wait) = wait {
-            wait.is_progress = outcome.durable > self.told.1 && !types::mutant!("OWN-hung-disk/d");
+            wait.is_progress = outcome.durable > self.told.1;
         }
         if !had_room {
             ran_out.notify_one();

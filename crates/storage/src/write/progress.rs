@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use types::{NextOffset, mutant};
+use types::NextOffset;
 
 use crate::config::LogConfig;
 use crate::format::claims::{Claim, Unsynced};
@@ -151,9 +151,6 @@ impl Progress {
                 chunk.note(&mut self.unsynced);
                 self.waypoints.note(chunk.place.mark.into());
             }
-        }
-        if mutant!("STO-35") {
-            self.durable = self.written.mark;
         }
     }
 

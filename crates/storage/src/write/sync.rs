@@ -18,9 +18,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::Disk;
 use futures_util::future::BoxFuture;
-use types::{NextOffset, mutant};
+use types::NextOffset;
 
-use crate::format::claims::Claim;
 use crate::format::state::Mark;
 use crate::log::{Health, Log};
 use crate::write::failure::{Failure, is_full};
@@ -138,10 +137,7 @@ impl<D: Disk> Log<D> {
         }
         let (data, claims, _permit) = self.write_files.share()?;
         // The log can settle before its entry is durable, so the claim does not confirm `to`.
-        let claim = match mutant!("JRN-claim") {
-            true => Claim::confirming(self.progress.last_claim() + 1, to, Vec::new()),
-            false => self.progress.claim(from, to, &[], &self.config),
-        };
+        let claim = self.progress.claim(from, to, &[], &self.config);
         let (dir, number) = (self.dir.clone(), claim.number);
         let claims_file = Some(claims.clone());
         let files = Arc::new(OpenFiles {
@@ -204,9 +200,7 @@ impl<D: Disk> Log<D> {
                 self.progress.forget_digests_before(done.mark);
                 None
             }
-            Some(failure) if failure.fence && !mutant!("STO-13/b") => {
-                Some(self.go_offline(&failure))
-            }
+            Some(failure) if failure.fence => Some(self.go_offline(&failure)),
             Some(failure) => {
                 // A write at the same time may still find space. Otherwise it reports the error
                 // itself.

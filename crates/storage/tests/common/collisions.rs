@@ -1,5 +1,5 @@
 //! Checks of sectors whose old and new content have the same digest. `damaged_sectors.rs` runs them as
-//! they are, and `mutants.rs` with planted bugs.
+//! they are, and `checks` with planted bugs.
 
 use storage::claims::{Claim, DIGESTS_MAX, SECTOR, SectorState, Unsynced};
 use storage::state::Mark;

@@ -1,4 +1,4 @@
-//! Checks of deferred writes. `deferred.rs` runs them as they are, and `mutants.rs` with planted bugs.
+//! Checks of deferred writes. `deferred.rs` runs them as they are, and `checks` with planted bugs.
 
 use std::io::ErrorKind;
 

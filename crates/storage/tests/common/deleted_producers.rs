@@ -1,5 +1,5 @@
 //! Checks that no crash loses the producers of deleted batches. `deleted_producers.rs` runs them as
-//! they are, and `mutants.rs` with planted bugs.
+//! they are, and `checks` with planted bugs.
 
 use env::{Disk, Wall};
 use storage::LogConfig;

@@ -1,4 +1,4 @@
-//! Checks of the journal. `journal.rs` runs them as they are, and `mutants.rs` with planted bugs.
+//! Checks of the journal. `journal.rs` runs them as they are, and `checks` with planted bugs.
 
 use std::future::Future;
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! Checks of a damaged journal. `journal_damage.rs` runs them as they are, and `mutants.rs` with planted bugs.
+//! Checks of a damaged journal. `journal_damage.rs` runs them as they are, and `checks` with planted bugs.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Checks of upkeep beside appends. `upkeep.rs` runs them as they are, and `mutants.rs` with planted bugs.
+//! Checks of upkeep beside appends. `upkeep.rs` runs them as they are, and `checks` with planted bugs.
 
 use std::io::ErrorKind;
 

@@ -7,6 +7,7 @@ mod common;
 
 mod bad_sectors;
 mod checkpoints;
+mod checks;
 mod closed_segments;
 mod compaction;
 mod compaction_faults;
@@ -30,7 +31,6 @@ mod logs;
 mod misplaced_batches;
 mod misplaced_swarm;
 mod model;
-mod mutants;
 mod read_ahead;
 mod relocation;
 mod retention;

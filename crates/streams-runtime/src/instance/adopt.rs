@@ -6,7 +6,6 @@ use std::time::Duration;
 use client::{Error, ErrorCode, Offset, TopicPartition};
 use env::Env;
 use topology::runtime::{Changelog, InputOffset, Setup, StoreSpec, Task, TaskId, Time};
-use types::mutant;
 
 use super::Instance;
 use super::restore::{Reader, Restoring};
@@ -108,7 +107,6 @@ impl<E: Env> Instance<E> {
                 for at in partitions {
                     let log = &found.logs[&at];
                     let position = match entry.positions.get(&at.partition) {
-                        Some(_) if mutant!("streams-restore-ignores-the-position") => log.start,
                         Some(position) => Offset(*position),
                         None => log.start,
                     };
@@ -271,10 +269,8 @@ impl<E: Env> Instance<E> {
             return Ok(());
         }
         let globals = globals.map(|it| it.spaces.clone());
-        let is_due = |role: &Role, it: &mut Restoring| {
-            matches!(role, Role::Active(_))
-                && (it.is_restored() || mutant!("streams-task-starts-before-it-is-restored"))
-        };
+        let is_due =
+            |role: &Role, it: &mut Restoring| matches!(role, Role::Active(_)) && it.is_restored();
         let restored: Vec<_> = self.restoring.extract_if(.., is_due).collect();
         for (role, restored) in restored {
             (restored.partitions()).for_each(|at| self.changelogs.unassign(at));

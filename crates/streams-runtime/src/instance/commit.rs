@@ -12,7 +12,6 @@ use client::{
 use env::{Env, Mono};
 use topology::TaskError;
 use topology::runtime::TaskId;
-use types::mutant;
 
 use super::purge::{Marks, Needed};
 use super::report::Counts;
@@ -114,14 +113,10 @@ impl<E: Env> Instance<E> {
             let receipt = observer.receipt(&ids, has_records);
             sealed.contents.outputs.push(Vec::from_iter(receipt));
         }
-        if mutant!("streams-state-changes-before-the-commit") {
-            self.local.backend.apply(&sealed.writes)?;
-        }
         let offsets = sealed.contents.offsets.iter();
         let offsets = offsets.map(|(at, it)| (at.clone(), it.offset)).collect();
         let producer = self.producer.take().expect("a due commit has a producer");
-        let application = self.plan.application().to_owned();
-        let commit = transaction::commit(producer, sealed.contents, application, member);
+        let commit = transaction::commit(producer, sealed.contents, member);
         self.in_flight = Some(InFlight {
             job: Some(Job::start(
                 &self.env,

@@ -41,11 +41,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::group::streams::StreamsMember;
-use client::{Client, Consumer, Isolation, TimestampMs, TransactionalProducer, Uuid};
+use client::{Client, Consumer, TimestampMs, TransactionalProducer, Uuid};
 use env::{Clock, Entropy, Env, Mono, Spawner, race3};
 use rand_core::Rng;
 use topology::Plan;
-use types::mutant;
 
 use crate::backend::Write;
 use crate::catalog::Catalog;
@@ -137,8 +136,6 @@ impl<E: Env> Instance<E> {
             if is_input {
                 let share = i32::try_from(options.buffer_bytes / 32).unwrap_or(i32::MAX);
                 consumer.partition_bytes_max = consumer.partition_bytes_max.min(share);
-            } else if mutant!("streams-restore-reads-aborted-records") {
-                consumer.isolation = Isolation::ReadUncommitted;
             }
             let bytes_max = i32::try_from(options.buffer_bytes).unwrap_or(i32::MAX);
             consumer.fetch_bytes_max = consumer.fetch_bytes_max.min(bytes_max);

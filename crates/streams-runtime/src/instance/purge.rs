@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use client::admin::Admin;
 use client::{Isolation, Offset, OffsetSpec, TimestampMs, TopicPartition};
 use env::{Env, Mono};
-use types::mutant;
 
 use super::Instance;
 use crate::error::Result;
@@ -81,8 +80,7 @@ async fn delete<E: Env>(mut admin: Admin<E>, mut marks: Marks) -> Marks {
     for (at, mark) in &marks {
         match *mark {
             Needed::From(offset) => {
-                let is_exact = !mutant!("streams-purge-deletes-unprocessed-records");
-                before.insert(at.clone(), is_exact.then_some(offset));
+                before.insert(at.clone(), Some(offset));
             }
             Needed::Since(time) => _ = times.insert(at.clone(), OffsetSpec::Timestamp(time)),
         }

@@ -14,7 +14,7 @@ use records::filter::emptied;
 use records::{Attributes, Batch, BatchHeader, Batches, crc32c};
 use storage::index::TxnEntry;
 use types::{
-    LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Wall, mutant,
+    LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Wall,
 };
 
 use super::{Cursor, Extent, Label, begin, put_list};
@@ -298,8 +298,6 @@ impl ChunkBuilder {
             self.note(&header, position)?;
             position += header.total_size();
         }
-        let is_cut = |it: &&TxnEntry| it.last_offset >= self.end().0 && mutant!("OBJ-late-marker");
-        let aborted = Vec::from_iter(aborted.iter().filter(|it| !is_cut(it)));
         self.footer.aborted.extend(aborted);
         Ok(())
     }

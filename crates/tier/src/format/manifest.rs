@@ -9,7 +9,7 @@ use metadata::bucket::{IndexRef, ObjectId};
 use partition::{DELETED_BATCHES_MAX, EpochCache, EpochEntry, ProducerRow, ProducerState};
 use records::crc32c;
 use storage::producer_snapshot;
-use types::{NextOffset, Offset, Sequence, TimestampMs, Uuid, Wall, mutant};
+use types::{NextOffset, Offset, Sequence, TimestampMs, Uuid, Wall};
 
 use super::chunk::RecentBatches;
 use super::{Cursor, begin, put_bytes, put_epochs, put_list};
@@ -186,9 +186,7 @@ impl Manifest {
         end: NextOffset,
     ) {
         let mut rows = leader.rows_before(end.position(), DELETED_BATCHES_MAX);
-        if !mutant!("OBJ-forgets-overtaken-producers") {
-            rows.extend(self.producers.drain(..).chain(new));
-        }
+        rows.extend(self.producers.drain(..).chain(new));
         rows.retain(|it| leader.producer(it.producer_id).is_some());
         rows.sort_by_key(|it| it.last_offset);
         rows.dedup_by_key(|it| it.last_offset);

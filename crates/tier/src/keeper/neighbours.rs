@@ -14,7 +14,7 @@ use env::{Clock, Env};
 use metadata::Image;
 use metadata::bucket::Spaces;
 use metadata::custody::{Custody, Doubt};
-use types::{LeaderEpoch, Mono, NextOffset, Uuid, mutant};
+use types::{LeaderEpoch, Mono, NextOffset, Uuid};
 
 use super::Keeper;
 use crate::TierError;
@@ -86,13 +86,15 @@ impl<E: Env> Keeper<E> {
             return Ok(None);
         };
         let (is_silent, are_silent) = self.hear(&image, &own, &earlier);
-        let is_clear = is_silent && image.doubt().is_none() && !own.has_other_history(&image);
-        let is_clear = (is_clear && !own.has_marker()) || mutant!("OBJ-sweeps-without-proof");
+        let is_clear = is_silent
+            && image.doubt().is_none()
+            && !own.has_other_history(&image)
+            && !own.has_marker();
         let is_adopted = are_silent && earlier.iter().all(Look::has_own_marker);
         let interval_ms = image.broker_config().objects.snapshot_interval_ms;
         Ok(is_clear.then(|| Clearance {
             at,
-            adopts: is_adopted || (image.adopts_objects() && mutant!("OBJ-adopts-at-once")),
+            adopts: is_adopted,
             has_heir: own.heirs().next().is_some()
                 && !self.term(&image).heirs.is_whole(interval_ms),
             snapshots: own.snapshots,

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use client::Str;
 use client::typed::Long;
-use types::mutant;
 
 use super::grouped::{Fold, Grouped, aggregating, counting, reducing};
 use super::millis;
@@ -450,13 +449,10 @@ impl<K: Data, A: Data> Operator<K, A> {
     /// Raises the close time, and emits the windows that it passes.
     fn close(&self, cx: &mut Cx<'_>, close_time: i64) -> Flow {
         let Windowing { id, finals, .. } = &self.common;
-        let mut from = self.first_ending_after(cx.slot(self.common.close_time));
+        let from = self.first_ending_after(cx.slot(self.common.close_time));
         let to = self.first_ending_after(cx.raise_slot(self.common.close_time, close_time));
         if from == to || !finals.is_used() {
             return Ok(());
-        }
-        if mutant!("streams-window-closes-twice") {
-            from = (from - self.advance).max(0);
         }
         let mut closing = cx
             .view()

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use client::{ProducerRecord, TimestampMs};
-use types::mutant;
 
 use super::Task;
 use super::entries::InputOffset;
@@ -185,11 +184,8 @@ impl Task {
             let Some((time, entries)) = metadata::read(&offset.metadata) else {
                 continue;
             };
-            let is_restored = !mutant!("streams-time-not-restored");
-            if is_restored {
-                self.inputs[input].time = time;
-            }
-            self.restore_entries(input, offset, is_restored);
+            self.inputs[input].time = time;
+            self.restore_entries(input, offset);
             // Each commit writes the same entries for all inputs. But an input that an earlier
             // topology has left out for a while has old ones.
             for (name, value) in entries {
@@ -208,7 +204,7 @@ impl Task {
                             explain(slot.initial)
                         )));
                     }
-                    None if is_restored => {
+                    None => {
                         let known = &mut self.work.slots[index];
                         *known = if restored.insert(index) {
                             value

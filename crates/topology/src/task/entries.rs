@@ -132,7 +132,7 @@ impl Task {
             .collect()
     }
 
-    pub(super) fn restore_entries(&mut self, index: usize, offset: &InputOffset, has_times: bool) {
+    pub(super) fn restore_entries(&mut self, index: usize, offset: &InputOffset) {
         let input = &mut self.inputs[index];
         let step = |number| {
             let [end, time, rank, last] = step_entries(number).map(|it| offset.entry(&it));
@@ -146,11 +146,9 @@ impl Task {
         if let Some(number) = offset.entry(KEYS) {
             input.placement.restore(number);
         }
-        if has_times {
-            input.bound = offset.entry(LANE).unwrap_or(-1);
-            self.newest = self.newest.max(offset.entry(NEWEST).unwrap_or(-1));
-            self.active = self.active.max(offset.entry(ACTIVE).unwrap_or(-1));
-        }
+        input.bound = offset.entry(LANE).unwrap_or(-1);
+        self.newest = self.newest.max(offset.entry(NEWEST).unwrap_or(-1));
+        self.active = self.active.max(offset.entry(ACTIVE).unwrap_or(-1));
     }
 }
 

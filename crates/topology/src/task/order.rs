@@ -4,7 +4,6 @@
 //! strict lane, a record waits until the time has reached it.
 
 use client::{ConsumerRecord, TimestampMs};
-use types::mutant;
 
 use super::Task;
 use super::setup::Time;
@@ -86,8 +85,7 @@ impl Task {
             let has_time = head
                 .moment
                 .is_none_or(|it| it.time <= self.work.times[index]);
-            let waits = lane.is_strict && !mutant!("streams-records-run-ahead");
-            (has_time || !waits) && self.inputs[head.input].head().is_some()
+            (has_time || !lane.is_strict) && self.inputs[head.input].head().is_some()
         };
         head.filter(|it| is_ready(it) && !self.lacks_records(inputs()))
     }

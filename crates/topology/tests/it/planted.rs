@@ -1,7 +1,6 @@
 //! Each planted bug changes the final results of a window.
 
 use ottla_topology::{Long, MILLISECOND, TestDriver, Topology, Tumbling, TypedTopic, Utf8};
-use types::mutants::activate_in_thread;
 
 /// The starts and counts of the final results.
 fn final_results() -> Vec<(Option<i64>, Option<i64>)> {
@@ -24,13 +23,16 @@ fn final_results() -> Vec<(Option<i64>, Option<i64>)> {
 }
 
 #[test]
-fn each_planted_bug_repeats_a_final_result() {
+fn restarts_repeat_no_final_result() {
     assert_eq!(final_results(), [(Some(0), Some(1)), (Some(10), Some(1))]);
+}
+
+#[cfg(planted)]
+#[test]
+fn each_planted_bug_repeats_a_final_result() {
     for bug in ["streams-window-closes-twice", "streams-time-not-restored"] {
-        activate_in_thread(Some(bug));
-        let results = final_results();
+        let results = switches::with(bug, final_results);
         let of_first = results.iter().filter(|(start, _)| *start == Some(0));
         assert_eq!(of_first.count(), 2, "{bug}: {results:?}");
     }
-    activate_in_thread(None);
 }

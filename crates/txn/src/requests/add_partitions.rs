@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, mutant, sometimes};
+use types::{ErrorCode, sometimes};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -33,7 +33,7 @@ impl AddPartitions {
         let last = draft.current()?;
         last.check(self.producer)?;
         let is_ongoing = last.state == State::Ongoing;
-        if is_ongoing && (self.partitions.is_subset(&last.partitions) || mutant!("TXN-31")) {
+        if is_ongoing && self.partitions.is_subset(&last.partitions) {
             sometimes!(Uncommon: "the partitions are already in the transaction");
             return Ok(());
         }
@@ -45,9 +45,6 @@ impl AddPartitions {
             txn.state = State::Ongoing;
             txn.is_bumped = false;
             txn.started = draft.with.now.wall.into();
-            draft.set_timer(Timer::Timeout, txn.timeout_ms.into());
-        } else if mutant!("TXN-renewed-timeout") {
-            draft.with.soft.timers.cancel(Timer::Timeout, &draft.id);
             draft.set_timer(Timer::Timeout, txn.timeout_ms.into());
         }
         draft.write(txn);

@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, ProducerId, mutant, sometimes};
+use types::{ErrorCode, ProducerId, sometimes};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -40,16 +40,14 @@ impl EndTransaction {
             sometimes!(Common: "an EndTxn is repeated after its bump");
             sometimes!(Uncommon: "an EndTxn finds another outcome" if last.state != complete);
             return match last.state {
-                state if state == complete && !mutant!("TXN-34") => draft.catch_up(self.unused_id),
+                state if state == complete => draft.catch_up(self.unused_id),
                 State::CompleteCommit => Err(ErrorCode::INVALID_TXN_STATE),
                 // Kafka answers a commit after a timeout with INVALID_TXN_STATE. Kafka Streams
                 // recovers only from this code.
                 _ => Err(ErrorCode::PRODUCER_FENCED),
             };
         }
-        if !mutant!("TXN-33") {
-            last.check(self.producer)?;
-        }
+        last.check(self.producer)?;
         sometimes!(Uncommon: "an EndTxn of version 1 is repeated"
             if last.state == complete && !self.bumps);
         let mut txn = last.clone();
@@ -63,7 +61,7 @@ impl EndTransaction {
         sometimes!(Uncommon: "a transaction that has not begun is aborted"
             if last.state != State::Ongoing);
         txn.state = prepared;
-        txn.is_bumped = self.bumps && !mutant!("TXN-06");
+        txn.is_bumped = self.bumps;
         if txn.is_bumped {
             txn.bump();
         }

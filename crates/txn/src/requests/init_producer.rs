@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, ProducerId, mutant, sometimes};
+use types::{ErrorCode, ProducerId, sometimes};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -58,7 +58,7 @@ impl InitProducer {
             sometimes!(Uncommon: "a producer asks for its own next epoch"
                 if self.current.is_some());
             (txn.producer, txn.previous_id) = (last.producer, last.previous_id);
-            txn.is_bumped = self.current.is_some() || (last.is_bumped && mutant!("TXN-11"));
+            txn.is_bumped = self.current.is_some();
             txn.bump();
             if txn.is_exhausted() {
                 sometimes!(Uncommon: "a new producer finds the epochs used up");

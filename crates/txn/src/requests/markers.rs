@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, mutant, sometimes};
+use types::{ErrorCode, sometimes};
 
 use crate::coordinator::{TransactionCoordinator, With};
 use crate::draft::Draft;
@@ -43,7 +43,7 @@ impl Ask<TransactionCoordinator> for MarkersWritten {
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
         with.out.answer(to, Ok(()));
         // The report to an earlier coordinator can be about an earlier transaction.
-        if self.load != with.core.load && !mutant!("TXN-14") {
+        if self.load != with.core.load {
             sometimes!(Uncommon: "markers are reported to a coordinator that loaded again");
             return;
         }
@@ -57,7 +57,7 @@ impl Ask<TransactionCoordinator> for MarkersWritten {
                 ending.missing.remove(partition);
             }
         }
-        if ending.missing.is_empty() || mutant!("TXN-lost-marker") {
+        if ending.missing.is_empty() {
             return draft.complete();
         }
         sometimes!(Common: "some markers are missing and are sent again");

@@ -34,7 +34,6 @@ const EXEMPT: &[(&str, &str)] = &[
         "only the simulator reads its notes",
     ),
     ("types/src/knobs.rs", "only the simulator changes a knob"),
-    ("types/src/mutants.rs", "only tests switch on a planted bug"),
     ("types/src/lookup_map.rs", "a hash map without iteration"),
     (
         "schema/src/memo.rs",

@@ -16,6 +16,7 @@ mod instance;
 mod keeps_running;
 mod keys;
 mod operations;
+#[cfg(planted)]
 mod planted;
 mod rule;
 mod shop;

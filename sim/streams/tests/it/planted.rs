@@ -5,7 +5,6 @@
 use client::{ProducerRecord, TimestampMs};
 use ottla_streams_sim::{Deployment, Rig, check, find};
 use topology::{Long, MILLISECOND, SECOND, TimeWindowed, Tumbling, TypedTopic, Utf8};
-use types::mutants::activate_in_thread;
 
 use crate::instance::plan;
 
@@ -28,12 +27,12 @@ fn each_planted_bug_breaks_its_invariant() {
         ("ST6", "streams-restore-ignores-the-position", Crashes),
         ("ST7", "streams-purge-deletes-unprocessed-records", Crashes),
     ] {
-        activate_in_thread(Some(bug));
         let mut failures = (0..50).filter_map(|seed| find([seed], |w| run(w, faults)));
-        let is_found = failures.any(|found| found.words.contains(&format!("{invariant}: ")));
+        let is_found = switches::with(bug, || {
+            failures.any(|it| it.words.contains(&format!("{invariant}: ")))
+        });
         assert!(is_found, "no seed finds {bug}");
     }
-    activate_in_thread(None);
 }
 
 #[test]
@@ -42,12 +41,12 @@ fn time_that_passes_unprocessed_records_changes_the_results() {
         ("ST8", "streams-time-passes-a-lagging-task"),
         ("ST9", "streams-time-passes-a-kept-result"),
     ] {
-        activate_in_thread(Some(bug));
         let mut failures = (0..40).filter_map(|seed| find([seed], crate::rule::under_faults));
-        let is_found = failures.any(|found| found.words.contains(&format!("{invariant}: ")));
+        let is_found = switches::with(bug, || {
+            failures.any(|it| it.words.contains(&format!("{invariant}: ")))
+        });
         assert!(is_found, "no seed finds {bug}");
     }
-    activate_in_thread(None);
 }
 
 #[test]

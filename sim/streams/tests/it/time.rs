@@ -325,8 +325,8 @@ fn the_crash_test_fails_if_crashes_make_records_late() {
     check(0..2, |w| run(w, false));
 }
 
-#[test]
-fn the_crash_test_fails_if_lag_hides_records_from_a_store() {
+/// The test of a store whose entries expire, under all faults.
+fn expiring_store() -> impl Fn(&mut Rig) {
     let plan = plan(|t, words| {
         let seen = t.expiring_store("seen", Utf8, Utf8, SECOND);
         let alarms = words
@@ -341,18 +341,26 @@ fn the_crash_test_fails_if_lag_hides_records_from_a_store() {
         });
         first.to(TypedTopic::new("out", Utf8, Utf8));
     });
-    let run = |w: &mut Rig| {
+    move |w: &mut Rig| {
         let app = Deployment::of(&plan).start(w);
         app.all_faults(w);
         // Each alarm comes from both partitions in turn, every 2.1 seconds.
         w.produce_all((0..70).map(|it| at(&(it % 7).to_string(), it as i32 % 2, it * 300)));
         app.heal_and_verify(w);
         assert_eq!(w.read_all("out").len(), 70);
-    };
-    check([0], run);
-    types::mutants::activate_in_thread(Some("streams-records-run-ahead"));
-    let words = find(0..5, run).unwrap().words;
-    types::mutants::activate_in_thread(None);
+    }
+}
+
+#[test]
+fn lag_hides_no_records_from_a_store() {
+    check([0], expiring_store());
+}
+
+#[cfg(planted)]
+#[test]
+fn the_crash_test_finds_a_planted_bug_that_hides_them() {
+    let found = switches::with("streams-records-run-ahead", || find(0..5, expiring_store()));
+    let words = found.unwrap().words;
     assert!(words.contains("ST9: "), "{words}");
 }
 

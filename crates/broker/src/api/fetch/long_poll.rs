@@ -19,7 +19,7 @@ use shard::{
     ShardMessage, Turns, Unsynced,
 };
 use tokio::sync::oneshot;
-use types::{ErrorCode, Mono, NextOffset, mutant, sometimes};
+use types::{ErrorCode, Mono, NextOffset, sometimes};
 
 use crate::context::Context;
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
@@ -163,7 +163,6 @@ impl<E: Env> Poll<E> {
         for spare in [self.held.account().memory().spare_bytes(), 0] {
             if bytes(&answers) <= BYTES_MAX_WHEN_SHORT
                 || self.held.try_grow_modestly(request_bytes + bytes(&answers))
-                || mutant!("OWN-unread")
             {
                 break;
             }
@@ -244,7 +243,7 @@ impl<E: Env> Poll<E> {
     async fn ask_first(&self, waiter: &Arc<News>) -> Vec<FetchAnswer<E::Disk>> {
         let mut reports = Vec::new();
         let answers = self.ask(waiter, Question::First(&mut reports)).await;
-        let must_wait = answers.iter().any(|it| it.lacks_acknowledged) && !mutant!("FET-unsynced");
+        let must_wait = answers.iter().any(|it| it.lacks_acknowledged);
         let mut has_waited = false;
         for report in reports.into_iter().filter(|_| must_wait) {
             has_waited |= report.await.is_ok();
@@ -290,9 +289,7 @@ impl<E: Env> Poll<E> {
             let question = Question::BeginningWith(first, waiting);
             answers = self.ask(waiter, question).await;
             let waits = |it: &FetchAnswer<_>| it.index == first && it.awaits_bucket;
-            if mutant!("OWN-passed-over/b") {
-                break;
-            } else if !answers.iter().any(waits) {
+            if !answers.iter().any(waits) {
                 before = first;
             }
         }
@@ -411,7 +408,8 @@ fn passed_over<D: Disk>(answers: &[FetchAnswer<D>]) -> Option<usize> {
         .iter()
         .filter(|it| it.may_not_fit || it.has_records());
     let first = with_records.next().filter(|it| it.may_not_fit)?;
-    (with_records.any(FetchAnswer::has_records) && !mutant!("OWN-passed-over"))
+    with_records
+        .any(FetchAnswer::has_records)
         .then_some(first.index)
 }
 

@@ -59,9 +59,7 @@ impl Answer {
             timeout_ms: request.timeout_ms,
             kept_bytes: call.held.bytes(),
             was_over_limit,
-            frees_frame: call.frame_bytes > PRIVATE_BYTES
-                && !was_over_limit
-                && !types::mutant!("OWN-frames"),
+            frees_frame: call.frame_bytes > PRIVATE_BYTES && !was_over_limit,
         }
     }
 
@@ -189,11 +187,6 @@ impl Answer {
                     let why = "a shard is gone, and nobody knows what became of a batch";
                     return Outcome::Close(Closing::internal(why));
                 };
-                let place = if types::mutant!("WIR-07") {
-                    (0, 0)
-                } else {
-                    place
-                };
                 if matches!(result, Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)) {
                     gaps.push((partition, place));
                 }
@@ -234,7 +227,7 @@ fn without_response(response: &ProduceResponse) -> Outcome {
         .responses
         .iter()
         .flat_map(|it| &it.partition_responses);
-    let Some(failed) = partitions.find(|it| it.error_code != 0 && !types::mutant!("REP-36")) else {
+    let Some(failed) = partitions.find(|it| it.error_code != 0) else {
         return Outcome::Nothing;
     };
     let error = ErrorCode(failed.error_code);

@@ -13,7 +13,7 @@ use records::validate::{
 };
 use records::{BatchHeader, Validated};
 use shard::{ShardMessage, policy};
-use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
+use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid};
 
 use super::intake::Target;
 use crate::admission::credits::PATIENCE_MS;
@@ -144,7 +144,7 @@ impl<'a, E: Env> Validator<'a, E> {
         }
         // One request at a time may exceed the node's memory, so it needs a limit of its own.
         let limits = &call.context.config.limits;
-        if self.growth > limits.decompressed_bytes_max && !mutant!("OWN-growth/b") {
+        if self.growth > limits.decompressed_bytes_max {
             return try_again("The request grows too much in the compression.type of its topics");
         }
         let held = call.held.bytes();
@@ -166,7 +166,7 @@ impl<'a, E: Env> Validator<'a, E> {
                 Err(rejection) => break Err(self.refusal(rejection)),
             };
             let growth = batch.bytes.len().saturating_sub(bytes.len());
-            if growth == 0 || mutant!("OWN-growth") || call.held.try_grow(held + growth) {
+            if growth == 0 || call.held.try_grow(held + growth) {
                 self.growth += growth;
                 break Ok(batch);
             }

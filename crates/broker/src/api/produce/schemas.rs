@@ -12,7 +12,7 @@ use metadata::SchemaValidation;
 use metadata::names::{SCHEMAS_TOPIC, SCHEMAS_TRANSACTIONAL_ID};
 use records::validate::is_compressed;
 use records::{Batch, BatchError, RecordViews, Validated};
-use types::{ErrorCode, mutant};
+use types::ErrorCode;
 
 use super::checks::{ADMIN_CLIENT, Refusal};
 use crate::api::Call;
@@ -44,7 +44,7 @@ pub(super) async fn check<E: Env>(
         return Err(try_again(why));
     };
     let limit = context.config.limits.decompressed_bytes_max;
-    let mut has_caught_up = mutant!("validation-refuses-before-it-has-caught-up");
+    let mut has_caught_up = false;
     loop {
         let is_small = !is_compressed(&batch.bytes) || batch.bytes.len() < QUICK_BYTES_MAX;
         let quick = (depth == SchemaValidation::Id && is_small).then(|| {

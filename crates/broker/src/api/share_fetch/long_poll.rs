@@ -12,7 +12,7 @@ use share::ShareKey;
 use share::partition::Demand;
 use share::session::Member;
 use tokio::sync::mpsc;
-use types::{ErrorCode, Mono, TopicPartition, mutant};
+use types::{ErrorCode, Mono, TopicPartition};
 
 use crate::context::Context;
 use crate::guard::{Access, Group, Read};
@@ -84,7 +84,6 @@ impl<E: Env> Poll<E> {
         );
         let led = topic.partition(partition.partition.0);
         led.is_some_and(|it| contacts.may_be_replaced(clock.mono(), it))
-            && !mutant!("REP-cut-off/d")
     }
 
     /// The partitions that the client may not read now, or whose topic is unknown.
@@ -179,10 +178,7 @@ impl<E: Env> Poll<E> {
         drop(first_look);
         while !look(basket, |content| content.is_complete) {
             let answer_by = look(basket, |content| content.answer_by);
-            let late = until(
-                &self.context.env,
-                answer_by.filter(|_| !mutant!("SHR-slow")),
-            );
+            let late = until(&self.context.env, answer_by);
             let over = race(looking.recv(), late);
             if let Either::First(_) = race(over, basket.changed.notified()).await {
                 return;

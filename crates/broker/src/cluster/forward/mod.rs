@@ -17,7 +17,7 @@ use protocol::Request;
 use quorum::{Leader, QuorumHandle, Status};
 use security::Principal;
 use tokio::sync::Semaphore;
-use types::{BrokerId, ErrorCode, mutant};
+use types::{BrokerId, ErrorCode};
 
 use crate::guard::Identity;
 
@@ -115,11 +115,7 @@ impl<E: Env> ControllerHandle<E> {
         request: R,
         hangs: impl Fn() -> bool,
     ) -> Result<R::Response, ErrorCode> {
-        let leader_of: LeaderOf = match mutant!("OWN-hung-disk/deaf") {
-            true => |it| &it.leader,
-            false => |it| &it.last_leader,
-        };
-        self.search(&Identity::NOBODY, request, leader_of, hangs)
+        self.search(&Identity::NOBODY, request, |it| &it.last_leader, hangs)
             .await
     }
 
@@ -199,7 +195,7 @@ impl<E: Env> ControllerHandle<E> {
         };
         if let Route::Direct(error_of) = R::ROUTE {
             // A lost heartbeat must time out before the broker's session does.
-            let wait_ms = if mutant!("CTL-05") { 30_000 } else { 0 };
+            let wait_ms = 0;
             let response = self
                 .peers
                 .call(to, request, wait_ms)

@@ -19,7 +19,7 @@ use storage::Logs;
 use storage::placement::DataDir;
 use storage::pulse::Probed;
 use tokio::sync::Notify;
-use types::{mutant, sometimes};
+use types::sometimes;
 
 use super::{LogDirs, probes};
 use crate::cluster::ClusterView;
@@ -51,8 +51,11 @@ async fn look<E: Env>(log_dirs: &LogDirs<E>, doubts: &[Notify]) {
     loop {
         pause(&log_dirs.env, (limit_ms / LOOKS).max(1)).await;
         for (dir, looks) in dirs.iter().zip(&mut still) {
-            let is_still = dir.pulse.has_stood_still() && !mutant!("OWN-hung-disk");
-            *looks = if is_still { *looks + 1 } else { 0 };
+            *looks = if dir.pulse.has_stood_still() {
+                *looks + 1
+            } else {
+                0
+            };
             mark(dir, *looks >= LOOKS, limit_ms);
         }
         if still.contains(&LOOKS_TO_PROBE) {
@@ -63,7 +66,6 @@ async fn look<E: Env>(log_dirs: &LogDirs<E>, doubts: &[Notify]) {
             ..LOOKS => {}
             // An active controller can often still fence itself. That is faster than an election.
             LOOKS => log_dirs.cluster.withdrawal.is_due.notify_one(),
-            _ if mutant!("OWN-hung-disk/e") => {}
             _ => log_dirs.cluster.controller.quorum.step_down().await,
         }
     }
@@ -120,7 +122,7 @@ impl Withdrawal {
     /// A withdrawal closes all connections, because their requests may wait for the disk. Other nodes connect again.
     pub fn set(&self, is_withdrawn: bool) {
         let was_withdrawn = self.is_withdrawn.swap(is_withdrawn, Ordering::Relaxed);
-        if is_withdrawn && !was_withdrawn && !mutant!("OWN-hung-disk/b") {
+        if is_withdrawn && !was_withdrawn {
             sometimes!(Uncommon: "a broker withdraws because its disk hangs");
             *self.connections() = stop();
         }

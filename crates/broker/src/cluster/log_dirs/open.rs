@@ -6,7 +6,7 @@ use env::{Disk, Entropy, Env};
 use metadata::names::METADATA_TOPIC;
 use storage::StorageError;
 use storage::dir::LogDir;
-use types::{ClusterId, Uuid, mutant};
+use types::{ClusterId, Uuid};
 
 use super::roster::{Content, Roster};
 use super::{DataDir, LOGGER, format_command, report_absence, report_failure};
@@ -64,7 +64,6 @@ pub(super) async fn all_dirs<E: Env>(
     };
     let stored = Roster::load(disk, first.path()).await;
     let before = match &stored {
-        _ if mutant!("OWN-absent-starts-empty") => Roster::default(),
         Some(stored) => stored.clone(),
         None if has_metadata_log(disk, first.path()).await => Roster::assumed(paths),
         None => Roster::default(),

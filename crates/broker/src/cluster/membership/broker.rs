@@ -14,7 +14,7 @@ use protocol::broker_registration_request::{Feature, Listener};
 use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
 use quorum::QuorumError;
 use shard::Shards;
-use types::{ErrorCode, Mono, Uuid, mutant, sometimes};
+use types::{ErrorCode, Mono, Uuid, sometimes};
 
 use super::clean_stop;
 use crate::cluster::ClusterView;
@@ -168,7 +168,7 @@ impl<E: Env> Lifecycle<E> {
                     self.warn_of_duplicate(patience_ms / 1_000);
                     (leader, env.clock().mono())
                 });
-                if asked_at > since.after_ms(patience_ms) || mutant!("OTT-o") {
+                if asked_at > since.after_ms(patience_ms) {
                     return Err(QuorumError::IdTaken(config.node_id));
                 }
             }
@@ -188,7 +188,6 @@ impl<E: Env> Lifecycle<E> {
         let sessions_ms = image.broker_config().broker_session_timeout_ms * 3 / 2;
         match image.broker(image.node_id()) {
             Some(other) if !has_same_addresses(other, request) => sessions_ms,
-            _ if mutant!("OWN-1b9fb") => sessions_ms,
             _ => sessions_ms.max(PREDECESSOR_MS),
         }
     }
@@ -243,8 +242,7 @@ impl<E: Env> Lifecycle<E> {
                 ),
                 ..Default::default()
             };
-            let hangs =
-                || must_make_way(&self.cluster, &self.shards.logs) || mutant!("OWN-hung-disk/late");
+            let hangs = || must_make_way(&self.cluster, &self.shards.logs);
             let response = match makes_way {
                 true => controller.ask_while_hung(request, hangs).await,
                 false => controller.ask(request).await,

@@ -11,7 +11,7 @@ use protocol::DescribeClusterRequest;
 use quorum::QuorumError;
 use storage::dir::LogDir;
 use storage::error::StorageError;
-use types::{BrokerId, ClusterId, mutant};
+use types::{BrokerId, ClusterId};
 
 use crate::api::describe_cluster::CONTROLLERS;
 use crate::config::BrokerConfig;
@@ -115,7 +115,7 @@ pub(crate) async fn check_cluster<E: Env>(
             .await;
             leads().await
         };
-        if (leads().await && stays.await) || mutant!("OWN-1a4cb") {
+        if leads().await && stays.await {
             return Err(QuorumError::OtherQuorum { address });
         }
     }

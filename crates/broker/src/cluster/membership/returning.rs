@@ -19,7 +19,7 @@ use quorum::wire::{Asked, Rpc};
 use quorum::{Found, QuorumError, has_partitions, voters};
 use raft::VoterSet;
 use storage::Logs;
-use types::{BrokerId, ClusterId, ErrorCode, mutant};
+use types::{BrokerId, ClusterId, ErrorCode};
 
 use super::join::{self, RETRY_MS, ROUNDS_PER_WARNING};
 use crate::cluster::forward::{describe_request, envelope, partition_of};
@@ -40,11 +40,7 @@ pub(crate) async fn check_quorum<E: Env>(
     let mut contacts = BTreeSet::from_iter(voters::others(voters, me));
     // A node must not wait for a leader that may need its vote.
     let may_vote = config.cluster.roles != Roles::Broker || voters.contains(found.identity.key);
-    if may_vote
-        || contacts.is_empty()
-        || !has_replicas(env, logs).await
-        || mutant!("OWN-founded-again")
-    {
+    if may_vote || contacts.is_empty() || !has_replicas(env, logs).await {
         return Ok(());
     }
     contacts.extend(

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use env::{Clock, Env};
 use protocol::ApiKey;
-use types::mutant;
 
 use super::End;
 use super::read::Frames;
@@ -42,8 +41,8 @@ pub(super) async fn admit<E: Env>(
     if let Some(wait_ms) = wait_ms.filter(|it| *it > UNTOLD_WAIT_MS_MAX) {
         return Ok(QuotaVerdict::Notice(wait_ms));
     }
-    if let Some(until) = meter.muted_until().filter(|_| !mutant!("SEC-muted")) {
-        if key == ApiKey::FETCH && !mutant!("SEC-muted/b") {
+    if let Some(until) = meter.muted_until() {
+        if key == ApiKey::FETCH {
             Box::pin(frames.watch_for_end(until)).await?;
         }
         Box::pin(context.env.clock().sleep_until(until)).await;

@@ -347,7 +347,6 @@ impl<E: Env> Frames<'_, E> {
                 match held.grow(room).await {
                     Grown::AtOnce => {}
                     Grown::Waited => pace = Pace::begin(self.clock.mono(), have),
-                    Grown::OverLimit if frame.is_empty() && types::mutant!("OWN-first-bytes") => {}
                     Grown::OverLimit => pace = Pace::over_limit(self.clock.mono(), have, size),
                 }
                 frame.reserve_exact(room - frame.len());

@@ -1,5 +1,5 @@
-//! Each planted bug has a short scene with one broker. The checks must pass without the bug, and
-//! fail with it. A search with random faults would take minutes for each.
+//! Each planted bug has a short scene with one broker. The checks must pass. In the copy with the
+//! bugs, they must also fail with it. A search with random faults would take minutes for each.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ where
         rig.run(|env| scene(Site::start(&env, BOOTSTRAP), Arc::default()));
     };
     if let Some(failure) = sim::find([0], test) {
-        panic!("without {bug}: {failure}");
+        panic!("{invariant}, without {bug}: {failure}");
     }
-    types::mutants::activate_in_thread(Some(bug));
-    let found = sim::find(0..30, test);
-    types::mutants::activate_in_thread(None);
-    let found = found.unwrap_or_else(|| panic!("no seed finds {bug}"));
-    assert!(found.words.contains(invariant), "{found}");
+    #[cfg(planted)]
+    match switches::with(bug, || sim::find(0..30, test)) {
+        Some(found) => assert!(found.words.contains(invariant), "{found}"),
+        None => panic!("no seed finds {bug}"),
+    }
 }
 
 fn dice(site: &Site, id: u64) -> ChaCha8Rng {

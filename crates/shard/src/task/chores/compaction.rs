@@ -149,8 +149,7 @@ impl<E: Env> Shard<E> {
             // The load may have read a value whose tombstone or marker would go.
             Some(Slot::Open(hosted))
                 if step.replaces_segments()
-                    && (hosted.coordinator.as_ref()).is_some_and(|it| it.is_loading())
-                    && !types::mutant!("CMP-load/b") =>
+                    && (hosted.coordinator.as_ref()).is_some_and(|it| it.is_loading()) =>
             {
                 let env = self.work.node.env.clone();
                 return self.work.jobs.push(Box::pin(async move {

@@ -221,8 +221,5 @@ impl IndexBuilder {
 }
 
 fn relative(base: i64, offset: i64) -> u32 {
-    if types::mutant!("STO-17") {
-        return (offset - base) as u16 as u32;
-    }
     u32::try_from(offset - base).expect("a segment is rolled before an offset leaves 31 bits")
 }

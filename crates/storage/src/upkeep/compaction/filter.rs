@@ -32,7 +32,7 @@ use bytes::Bytes;
 use partition::ProducerState;
 use records::filter::{Filtered, emptied, retain_records, retain_with_horizon};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, sometimes};
 
 use super::CompactionOrder;
 use super::batch_keys::BatchKeys;
@@ -130,7 +130,7 @@ impl Filter {
     /// not replace others.
     pub fn add_keys(&mut self, batch: &Batch, from: Offset) {
         let header = batch.header();
-        let is_control = header.attributes.is_control() && !mutant!("CMP-11");
+        let is_control = header.attributes.is_control();
         if self.is_full || is_control || self.outcomes.is_aborted(header) {
             return;
         }
@@ -157,7 +157,7 @@ impl Filter {
         let starts_epoch =
             std::mem::replace(&mut self.epoch, header.leader_epoch) < header.leader_epoch;
         let is_covered = header.base_offset < self.mapped;
-        let kept = if header.attributes.is_control() && !mutant!("CMP-01") {
+        let kept = if header.attributes.is_control() {
             let is_lone_marker = self.is_lone_marker(batch);
             if !is_covered || !is_lone_marker {
                 return Decision::Keep;
@@ -230,15 +230,12 @@ impl Filter {
             && header.attributes.has_delete_horizon()
             && !header.attributes.is_control();
         sometimes!(Rare: "compaction meets a tombstone with the horizon of another pass" if may_be_copied);
-        may_be_copied && !mutant!("CMP-copied-horizon")
+        may_be_copied
     }
 
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
-        if !self.is_fully_replicated && !mutant!("CMP-10") {
+        if !self.is_fully_replicated {
             return false;
-        }
-        if mutant!("CMP-04") {
-            return header.max_timestamp.0 + self.delete_retention_ms <= self.now.0;
         }
         header
             .delete_horizon()
@@ -288,8 +285,7 @@ impl Filter {
 
     /// Whether to keep the batch even without records.
     fn must_keep_empty(&self, header: &BatchHeader) -> bool {
-        header.next_offset() == self.end && !mutant!("CMP-13")
-            || self.is_last_of_its_producer(header) && !mutant!("CMP-08")
+        header.next_offset() == self.end || self.is_last_of_its_producer(header)
     }
 
     fn is_last_of_its_producer(&self, header: &BatchHeader) -> bool {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use records::BatchHeader;
-use types::{Offset, ProducerId, mutant};
+use types::{Offset, ProducerId};
 
 use crate::format::index::TxnEntry;
 
@@ -55,23 +55,13 @@ impl Outcomes {
 
     /// The pass has reached a marker. Returns whether no other batch of the transaction is left.
     pub(crate) fn end(&mut self, header: &BatchHeader) -> bool {
-        let is_lone_marker = !self.met.remove(&header.producer_id) && !self.has_skipped_damage;
-        assert!(
-            !(is_lone_marker && mutant!("CMP-19")),
-            "a marker ends a transaction"
-        );
-        is_lone_marker
+        !self.met.remove(&header.producer_id) && !self.has_skipped_damage
     }
 
     /// The pass begins again at the start of the log.
     pub(crate) fn rewind(&mut self) {
         self.met.clear();
         self.has_skipped_damage = false;
-    }
-
-    /// For a planted bug.
-    pub(crate) fn forget_batches(&mut self) {
-        self.met.clear();
     }
 
     /// The pass has skipped damaged batches.

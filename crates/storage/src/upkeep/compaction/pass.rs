@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Disk, File, IoClass};
 use futures_util::future::join;
-use types::{NextOffset, Offset, knob, mutant};
+use types::{NextOffset, Offset, knob};
 
 use super::cursor::Cursor;
 use super::draft::Limits;
@@ -185,14 +185,13 @@ impl<D: Disk> Pass<D> {
         aborted: AbortedPlan<D>,
         pace: &impl Pace,
     ) -> Result<(), CompactionError> {
-        let (mut aborted, unknown) = aborted.all().await?;
+        let (aborted, unknown) = aborted.all().await?;
         for range in unknown {
             if (self.sources.iter()).any(|it| !it.is_damaged && range.meets(&it.row)) {
                 return Err(CompactionError::UnknownOutcome(range));
             }
         }
         let filter = &mut self.rewriter().filter;
-        aborted.retain(|txn| txn.last_offset < filter.end.0 || !mutant!("CMP-02"));
         filter.set_aborted(&aborted);
         let (mapped, from) = (filter.mapped, self.from);
         let dirty = self.sources.iter().copied();

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use env::{Disk, Wall};
 use partition::ProducerState;
-use types::{NextOffset, Offset, mutant, sometimes};
+use types::{NextOffset, Offset, sometimes};
 
 use super::CompactionError;
 use super::draft::Limits;
@@ -132,7 +132,7 @@ impl<D: Disk> Log<D> {
         let first = active.first_timestamp();
         let is_young = now.0.saturating_sub(active.created().0) < config.lag_ms_max.min(AGE_MS_MIN);
         let is_late = first >= 0 && now.0.saturating_sub(first) > config.lag_ms_max;
-        self.can_roll() && is_late && (!is_young || mutant!("CMP-restless"))
+        self.can_roll() && is_late && !is_young
     }
 
     /// Whether the disk has space, and the result of the last pass is in place.
@@ -205,18 +205,15 @@ impl<D: Disk> Log<D> {
             sources,
             segment,
         } = replacement;
-        // Retention may have chosen the first source meanwhile. The records merged with it must stay.
-        let is_chosen = (sources.first()).is_some_and(|row| row.next <= self.start.wanted().0);
-        let segment = segment.filter(|_| !(is_chosen && mutant!("STO-29")));
         let row = segment.as_ref().map(|segment| segment.row);
         let index = segment
             .as_ref()
             .map(|segment| Arc::new(segment.index.clone()));
         let new = segment.map(|new| Segment::compacted(new.row, new.index, new.file));
         // A truncation can have removed the records that made older ones obsolete.
-        let is_current = !read_from.is_outdated() || mutant!("STO-30");
+        let is_current = !read_from.is_outdated();
         let is_done = is_current && self.segments.replace(&sources, new);
-        if !is_done && !mutant!("CMP-18") {
+        if !is_done {
             sometimes!(Rare: "a log changes under a compaction pass");
             let unused = row.map(|row| self.dir.file(&names::of_compacted(&row)));
             self.upkeep.remove_soon(unused);
@@ -272,10 +269,8 @@ impl<D: Disk> Log<D> {
         if listing.compacted.is_empty() {
             return Ok(());
         }
-        if !mutant!("OWN-unsynced-state/b") {
-            // After a kill, `log-state` may not be durable yet. The old one needs the old segments.
-            self.dir.sync().await?;
-        }
+        // After a kill, `log-state` may not be durable yet. The old one needs the old segments.
+        self.dir.sync().await?;
         let rows = state.map_or(&[][..], |state| &state.segments);
         for name in &listing.compacted {
             let row = rows.iter().find(|row| names::of_compacted(row) == *name);

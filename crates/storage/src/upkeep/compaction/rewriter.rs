@@ -6,7 +6,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use partition::{BatchMeta, Control, ProducerState};
 use records::BatchHeader;
-use types::mutant;
 
 use super::CompactionError;
 use super::cursor::Cursor;
@@ -50,9 +49,6 @@ impl Rewriter {
 
     /// Starts a new segment.
     pub(crate) fn begin(&mut self, base: i64, seed: u32, limits: &Limits) {
-        if mutant!("CMP-03") {
-            self.filter.outcomes.forget_batches();
-        }
         self.draft = Some(Draft::new(base, seed, limits, &self.transactions));
     }
 

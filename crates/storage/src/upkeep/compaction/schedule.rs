@@ -12,7 +12,7 @@
 //!
 //! Source: Kafka's `LogCleanerManager.cleanableOffsets`, `maxCompactionDelay`; KIP-58, KIP-354.
 
-use types::{NextOffset, Offset, Wall, mutant};
+use types::{NextOffset, Offset, Wall};
 
 use crate::format::state::SegmentRow;
 
@@ -90,7 +90,7 @@ impl Dirt {
             }
             let is_young =
                 config.lag_ms_min > 0 && piece.latest_ms > now.0.saturating_sub(config.lag_ms_min);
-            let is_stable = piece.end <= stable || mutant!("CMP-14");
+            let is_stable = piece.end <= stable;
             if !is_stable || is_young {
                 break;
             }

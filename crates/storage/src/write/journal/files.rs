@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use env::{Disk, IoClass};
 use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
-use types::mutant;
 
 use crate::dirs::directory::Directory;
 use crate::format::claims::Claim;
@@ -40,18 +39,16 @@ impl<D: Disk> LogFiles for OpenFiles<D> {
         Box::pin(async move {
             match self.dir.upgrade() {
                 // The log may be open again, and have other batches at this place.
-                None if !mutant!("DEF-stale") => Ok(()),
-                dir => self.deferred.write(dir.as_deref()).await,
+                None => Ok(()),
+                Some(dir) => self.deferred.write(Some(&dir)).await,
             }
         })
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            if !mutant!("DEF-settle") {
-                // A log that opens again waits for this.
-                self.deferred.write(self.dir.upgrade().as_deref()).await?;
-            }
+            // A log that opens again waits for this.
+            self.deferred.write(self.dir.upgrade().as_deref()).await?;
             let mut claim = Cow::Borrowed(&self.claim);
             if claim.lacks_digests() {
                 sync_both(self.data.clone(), self.claims.clone(), IoClass::Background).await?;

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use env::{Disk, DiskEntry, File, OpenOptions, SyncKind};
-use types::{Uuid, mutant};
+use types::Uuid;
 
 use super::format::{file_name, id_of};
 use super::own_disk::{Fault, Link, OwnDisk};
@@ -94,10 +94,7 @@ impl Home {
     pub(super) async fn unmark<D: Disk>(&self, disk: &D, id: Uuid) -> io::Result<()> {
         files::remove(disk, &self.marker(id)).await?;
         files::remove(disk, &self.position(id)).await?;
-        match mutant!("JRN-unmark") {
-            true => Ok(()),
-            false => disk.sync_dir(&self.logs).await,
-        }
+        disk.sync_dir(&self.logs).await
     }
 
     /// The journals of the log directory with this `listing`.

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use env::{Disk, DiskEntry, EntryKind, OpenOptions};
 use futures_util::future::try_join_all;
-use types::{Uuid, mutant, sometimes};
+use types::{Uuid, sometimes};
 
 use super::Journal;
 use super::format::{file_name, id_of};
@@ -222,7 +222,7 @@ impl Journal {
             new: Vec::new(),
         };
         for (id, loss) in new {
-            if may_write && !mutant!("JRN-doubt-is-forgotten") {
+            if may_write {
                 create(disk, self.dir(), &file_name(JOURNAL_LOSS_PREFIX, *id)).await?;
             }
             verdict.new.push(loss.clone());
@@ -333,10 +333,7 @@ fn some(logs: &BTreeSet<String>) -> String {
 
 /// The file outlasts the journal, so that another crash does not end the doubt.
 async fn note_doubt<D: Disk>(disk: &D, log_dir: &Path) -> Result<(), StorageError> {
-    match mutant!("JRN-doubt-is-forgotten") {
-        true => Ok(()),
-        false => create(disk, log_dir, ENDS_IN_DOUBT).await,
-    }
+    create(disk, log_dir, ENDS_IN_DOUBT).await
 }
 
 async fn create<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StorageError> {

@@ -52,7 +52,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use env::{Disk, OpenOptions, Wall};
 use tokio::sync::{Notify, OnceCell, oneshot};
-use types::{TopicPartition, Uuid, mutant, sometimes};
+use types::{TopicPartition, Uuid, sometimes};
 
 use self::batches::OldEntries;
 use self::files::LogFiles;
@@ -81,10 +81,7 @@ use crate::write::failure::Failure;
 /// The claims of a new log are numbered from above the result. Logs that were created in different
 /// milliseconds have billions of numbers between them, whichever way the clock has moved.
 pub(crate) fn first_claim(now: Wall) -> u64 {
-    match mutant!("JRN-new-log") {
-        true => 0,
-        false => (now.0.rem_euclid(1 << 31) as u64) << 32,
-    }
+    (now.0.rem_euclid(1 << 31) as u64) << 32
 }
 
 /// Recovery skips so many numbers, more than a segment has batches. So it outdates all entries, even
@@ -331,8 +328,8 @@ impl Journal {
         let is_same = |it: &Unsettled| Arc::ptr_eq(&it.turn, &turn);
         let files = match self.lock().unsettled.get(&partition) {
             Some(it) if is_same(it) => match &it.failed {
-                Some(cause) if !mutant!("JRN-failed") => return Err(Failure::after(cause)),
-                _ => it.files.clone(),
+                Some(cause) => return Err(Failure::after(cause)),
+                None => it.files.clone(),
             },
             _ => return Ok(()),
         };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
-use types::{Uuid, mutant, sometimes};
+use types::{Uuid, sometimes};
 
 use super::batches::{Batches, OldEntries, Place};
 use super::format::{Entries, Entry, HEADER, Header, group_len, id_of};
@@ -282,10 +282,10 @@ impl Content {
                 Some(later) if position < unneeded => {
                     (position, next_at) = (later.min(unneeded), None);
                 }
-                Some(later) if !mutant!("JRN-tail") => {
+                Some(later) => {
                     (position, next_at) = (self.salvage(position, later, &mut reading), None);
                 }
-                _ => break,
+                None => break,
             }
         }
         match self.end(position, next_at) {
@@ -402,7 +402,7 @@ impl Content {
         });
         let has_older =
             |(sectors, own): (&[bool], _)| sectors.iter().filter(|it| **it).count() > own;
-        if places.map(has_older).max()? || mutant!("JRN-doubt-is-torn") {
+        if places.map(has_older).max()? {
             return Some(end);
         }
         sometimes!(Rare: "the newest group of a journal is in doubt");

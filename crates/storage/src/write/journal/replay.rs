@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use env::{Disk, File, SyncKind};
 use records::BatchHeader;
-use types::{Uuid, mutant, sometimes};
+use types::{Uuid, sometimes};
 
 use super::reader::read_pieces;
 use super::{Entry, Journal, follows};
@@ -36,7 +36,7 @@ impl<D: Disk> Log<D> {
         };
         let newest = match &claims {
             Claims::Intact(claim) => claim.clone(),
-            Claims::Damaged if state.is_some() || mutant!("JRN-slot") => None,
+            Claims::Damaged if state.is_some() => None,
             Claims::Damaged => self.readable_claim().await?,
         };
         let newest = newest.as_ref();
@@ -77,7 +77,7 @@ impl<D: Disk> Log<D> {
     /// Whether the segment of `end` may have been closed, and replaced by one with the same name.
     async fn may_be_compacted(&self, end: Mark) -> Result<bool, StorageError> {
         match self.read_start().await {
-            Ok(Some((_, gaps_to))) => Ok(end.offset <= gaps_to && !mutant!("JRN-slot/b")),
+            Ok(Some((_, gaps_to))) => Ok(end.offset <= gaps_to),
             Err(error) if error.is_starved() => Err(error),
             Ok(None) | Err(_) => Ok(false),
         }
@@ -159,7 +159,7 @@ fn start((entry, batches): &(Entry<String>, Bytes)) -> u32 {
 /// Whether a log needs an entry. Its files have the claims up to `floor`, and batches up to `end`.
 fn is_needed(entry: &Entry<String>, topic_id: Uuid, (floor, end): (u64, Mark)) -> bool {
     let is_current = follows(floor, entry.claim) && entry.end.offset > end.offset;
-    entry.topic_id == topic_id && (is_current || mutant!("JRN-floor"))
+    entry.topic_id == topic_id && is_current
 }
 
 /// Writes even what the segment seems to have, because the page cache can be wrong after a failed

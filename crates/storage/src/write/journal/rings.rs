@@ -11,7 +11,7 @@ use std::path::Path;
 use bytes::Bytes;
 use env::{Disk, File, OpenMode, OpenOptions};
 use futures_util::future::join_all;
-use types::{Uuid, mutant, sometimes};
+use types::{Uuid, sometimes};
 
 use super::format::group_len;
 use super::sectors::{Key, filled};
@@ -69,15 +69,10 @@ impl<D: Disk> Rings<D> {
         let next_at = place.header.next_at;
         // Recovery also looks at the place after the newest group.
         let mut first = self.blanks(place.at, place.len, lead);
-        if !mutant!("JRN-no-blanks") {
-            first.extend(self.blanks(next_at, group_len(0), lead));
-        }
+        first.extend(self.blanks(next_at, group_len(0), lead));
         sometimes!(Uncommon: "a group waits for its blanks" if !first.is_empty());
         let waited_for = self.write_all(first).await?;
-        let mut writes = match mutant!("JRN-no-blanks") {
-            true => Vec::new(),
-            false => self.blanks(next_at, lead, lead),
-        };
+        let mut writes = self.blanks(next_at, lead, lead);
         let header = place.header.encode();
         for at in self.size.copies_of(place.at) {
             let pieces = [&header[..]].into_iter().chain(entries.iter().copied());
@@ -97,9 +92,6 @@ impl<D: Disk> Rings<D> {
     fn blanks(&mut self, at: u64, len: u64, lead: u64) -> Vec<(u64, Bytes)> {
         let Range { start, end } = self.size.ring_around(at);
         let valid_to = self.valid_to.entry(start).or_insert(start);
-        if mutant!("JRN-blanks-replace-groups") && *valid_to > at + (end - start) / 2 {
-            *valid_to = at + group_len(0);
-        }
         if *valid_to >= end.min(at + len) {
             return Vec::new();
         }

@@ -13,7 +13,7 @@
 use std::ops::Range;
 
 use env::DiskBuffer;
-use types::{Uuid, mutant};
+use types::Uuid;
 
 pub(super) const SECTOR: usize = 512;
 const BLOCK: usize = crate::write::tail::BLOCK as usize;
@@ -113,10 +113,8 @@ impl Key {
         let (data, parity) = blocks.split_at_mut(count - stripes);
         // The first parity block continues the turns of the stripes.
         let shift = stripes - data.len() % stripes;
-        if !mutant!("JRN-no-parity") {
-            for (index, block) in data.iter().enumerate() {
-                xor(&mut parity[(index + shift) % stripes], block);
-            }
+        for (index, block) in data.iter().enumerate() {
+            xor(&mut parity[(index + shift) % stripes], block);
         }
         let sectors = out.as_chunks_mut::<SECTOR>().0.iter_mut();
         for (index, (sector, at)) in sectors.zip(places(offset)).enumerate() {

@@ -3,7 +3,7 @@
 use env::{Clock, Disk, race};
 use futures_util::future::{FutureExt, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use types::{knob, mutant, sometimes};
+use types::{knob, sometimes};
 
 use super::writer::{RETRY_MS, Writer};
 
@@ -75,7 +75,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                     break;
                 };
                 for (log, files) in logs {
-                    if files.write().await.is_err_and(|it| it.fence) && !mutant!("DEF-silent") {
+                    if files.write().await.is_err_and(|it| it.fence) {
                         let _ = self.journal.settle(log).await;
                     }
                 }
@@ -87,10 +87,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// with its next sync.
     pub(super) async fn settle_all(&self) -> bool {
         let head = self.space().head();
-        let mut logs: Vec<_> = self.journal.lock().unsettled.keys().copied().collect();
-        if !logs.is_empty() && mutant!("JRN-reuse") {
-            logs.clear();
-        }
+        let logs: Vec<_> = self.journal.lock().unsettled.keys().copied().collect();
         let mut is_settled = true;
         let mut rest = &logs[..];
         while !rest.is_empty() {

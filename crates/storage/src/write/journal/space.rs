@@ -8,8 +8,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use types::mutant;
-
 use super::format::{Header, group_len};
 use crate::write::tail::BLOCK;
 
@@ -179,8 +177,8 @@ impl Space {
         let part = *self.parts.back().expect("a file has a part");
         let next_part = match ends_lap {
             true if grows => self.count(),
-            true if !mutant!("JRN-parts/b") => self.parts[0],
-            _ => part,
+            true => self.parts[0],
+            false => part,
         };
         Place {
             position: self.head,
@@ -204,7 +202,7 @@ impl Space {
         let end = place.position + place.len;
         if place.grows {
             self.parts.push_back(self.count());
-        } else if self.lap(end) > self.lap(self.head) && !mutant!("JRN-parts/b") {
+        } else if self.lap(end) > self.lap(self.head) {
             self.parts.rotate_left(1);
         }
         (self.head, self.recorded) = (end, place.header.settled);
@@ -213,7 +211,7 @@ impl Space {
     /// How many bytes of groups fit, if those from `needed` on must stay. A new part comes at the end
     /// of a lap, so it counts only if the way there is free.
     fn capacity(&self, needed: u64) -> u64 {
-        let can_grow = self.is_free(self.lap(self.head), needed) || mutant!("JRN-parts/c");
+        let can_grow = self.is_free(self.lap(self.head), needed);
         let wanted = if can_grow { self.parts_wanted } else { 0 };
         self.count().max(wanted) * self.size.ring_bytes
     }

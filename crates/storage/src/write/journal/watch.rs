@@ -11,7 +11,7 @@ use std::io;
 
 use bytes::Bytes;
 use env::{Clock, Disk, File};
-use types::{mutant, sometimes};
+use types::sometimes;
 
 use super::own_disk::Link;
 use super::position::{Position, TABLE_BYTES_MAX};
@@ -58,11 +58,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             stored.map_err(StorageError::io(folder))?;
         }
         let _turn = self.position_turn.lock().await;
-        if !mutant!("JRN-marker") {
-            let position = self.position(0);
-            (home.mark(&self.disk, self.id, &position).await).map_err(StorageError::io(logs))?;
-            self.watched().is_marked = true;
-        }
+        let position = self.position(0);
+        (home.mark(&self.disk, self.id, &position).await).map_err(StorageError::io(logs))?;
+        self.watched().is_marked = true;
         Ok(())
     }
 

@@ -24,7 +24,7 @@
 mod demand;
 pub(crate) mod route;
 
-use types::{Mono, NextOffset, mutant, sometimes};
+use types::{Mono, NextOffset, sometimes};
 
 use self::demand::Demand;
 use crate::format::claims::{DIGESTS_MAX, SECTOR};
@@ -159,9 +159,9 @@ impl WriteSchedule {
             && !self.has_upkeep
             && !self.is_reserved()
             && log.is_write_plain
-            // Only one sync of a directory learns of a failure.
-            && !log.is_dir_changed
-            && (!log.is_start_ahead || mutant!("STO-upkeep/b"))
+            && !log.is_start_ahead
+// Only one sync of a directory learns of a failure.
+&& !log.is_dir_changed
     }
 
     /// The goal for the next job. `None` if the waiting batches gather.
@@ -176,8 +176,8 @@ impl WriteSchedule {
         let syncs = self.sync.is_none() && self.is_sync_due(log) && self.needs_all_files(log);
         Some(match pace {
             _ if syncs => Goal::Sync,
-            Pace::AtOnce if !mutant!("DEF-written") => Goal::Write,
-            Pace::AtOnce | Pace::Gathered => Goal::Prepare,
+            Pace::AtOnce => Goal::Write,
+            Pace::Gathered => Goal::Prepare,
         })
     }
 
@@ -195,8 +195,7 @@ impl WriteSchedule {
         assert!(self.job.is_none(), "one job of a log at a time");
         let (is_alone, is_claim_full) =
             (self.needs_all_files(log), log.claim == ClaimSpace::UsedUp);
-        let beside_upkeep = self.has_upkeep && !(is_alone && mutant!("STO-upkeep"));
-        if beside_upkeep && (is_alone || is_claim_full) {
+        if self.has_upkeep && (is_alone || is_claim_full) {
             sometimes!(Common: "a job waits for upkeep");
             return None;
         }
@@ -210,8 +209,10 @@ impl WriteSchedule {
         if log.health != Health::Online && !probes {
             return None;
         }
-        let (has_batches, is_beside) =
-            (log.pending_bytes > 0, self.sync.is_some() || beside_upkeep);
+        let (has_batches, is_beside) = (
+            log.pending_bytes > 0,
+            self.sync.is_some() || self.has_upkeep,
+        );
         let closes_files = has_batches && !is_beside && !keep_files();
         let wants_sync = goal == Goal::Sync || log.is_start_ahead || is_claim_full;
         // An error of a write is reported to the handle that wrote, so it is synced before it is closed.
@@ -243,7 +244,7 @@ impl WriteSchedule {
     #[must_use]
     pub fn may_start_sync(&self, log: &Facts) -> bool {
         self.sync.is_none()
-            && (!self.is_reserved() || mutant!("WRT-beside"))
+            && !self.is_reserved()
             && log.health == Health::Online
             && log.is_segment_open
             && (log.written != log.durable || log.is_dir_changed)
