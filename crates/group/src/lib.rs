@@ -68,4 +68,3 @@ pub use requests::{
 pub use share::{Share, StateStep, StateWork, StateWorkDone};
 pub use stored::StoredGroup;
 pub use streams::{Role, Streams, Task};
-pub use text::pattern::Pattern;

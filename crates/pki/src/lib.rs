@@ -61,9 +61,6 @@ pub use pem_client::PemClient;
 pub use properties::Properties;
 #[doc(hidden)]
 pub use stores::reload_store;
-#[cfg(feature = "ureq")]
-#[doc(hidden)]
-pub use web::agent::web_client;
 
 #[cfg(test)]
 mod tests;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use env::{Env, Spawner};
-use group::Pattern;
 use metadata::names::TRANSACTIONS_TOPIC;
 use protocol::list_transactions_response::TransactionState;
 use protocol::{ListTransactionsRequest, ListTransactionsResponse, Str};
+use text::pattern::Pattern;
 use txn::{List, State};
 use types::{ErrorCode, ProducerId};
 

@@ -152,7 +152,7 @@ fn start_journals<E: Env>(
 ) -> Vec<(oneshot::Sender<()>, <E::Spawner as Spawner>::Task)> {
     let (limits, mode) = (&config.limits, config.open_mode);
     let copies = copies.unsigned_abs().into();
-    let size = Size::with_copies(limits.journal_bytes, limits.journal_bytes_max, copies);
+    let size = Size::new(limits.journal_bytes, limits.journal_bytes_max, copies);
     let mut random = env.entropy().stream("journals", 0);
     let dirs = logs.placement().dirs().iter().enumerate();
     let start = |(index, _)| {

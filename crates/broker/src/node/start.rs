@@ -62,19 +62,8 @@ impl<E: Env> Node<E> {
         Node::start_with(env, config, Process::default(), |_| {}).await
     }
 
-    /// The same, and hands out a monitor before the node waits for its cluster and opens its logs.
-    ///
-    /// # Errors
-    /// See [`Node::start`].
-    pub async fn start_monitored(
-        env: E,
-        config: BrokerConfig,
-        take: impl FnOnce(Monitor<E>),
-    ) -> Result<Node<E>, StartError> {
-        Node::start_in(env, config, Process::default(), take).await
-    }
-
-    /// The same, for a node that has a process of its own.
+    /// The same, for a node that has a process of its own. It hands out a monitor before the node waits
+    /// for its cluster and opens its logs.
     ///
     /// # Errors
     /// See [`Node::start`].

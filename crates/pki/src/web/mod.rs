@@ -2,8 +2,6 @@
 //!
 //! It follows no redirects, and takes its proxy from `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`.
 
-#[cfg(feature = "ureq")]
-pub(crate) mod agent;
 mod proxy;
 #[cfg(test)]
 mod tests;

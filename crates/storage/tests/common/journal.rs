@@ -72,7 +72,7 @@ impl Node {
     }
 
     pub fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
-        Node::new(disk, Size::new(journal_bytes, 0), false)
+        Node::new(disk, Size::new(journal_bytes, 0, 1), false)
     }
 
     pub fn new(disk: MemDisk, size: Size, is_slow: bool) -> Node {
@@ -464,7 +464,7 @@ pub fn blanks_replace_no_group() {
 
 /// A journal of up to three parts, and three logs. The story is that of the first.
 fn growing() -> (Node, [Log<MemDisk>; 3], Story) {
-    let size = Size::new(JOURNAL_BYTES, 3 * JOURNAL_BYTES);
+    let size = Size::new(JOURNAL_BYTES, 3 * JOURNAL_BYTES, 1);
     let (mut node, mut story) = (Node::new(empty(), size, false), Story::default());
     let first = node.open(0, &mut story);
     let [second, third] = [1, 2].map(|it| node.open(it, &mut Story::default()));

@@ -170,7 +170,7 @@ pub fn no_log_opens_without_the_whole_journal() {
 
 /// The disk drops the write of the newest group, so its place keeps the blanks. The power fails `ms` later.
 pub fn start_after_a_dropped_write(copies: u64, ms: i64) -> Start {
-    let size = Size::with_copies(copies << 20, 0, copies);
+    let size = Size::new(copies << 20, 0, copies);
     let (mut node, story) = (Node::new(empty(), size, false), &mut Story::default());
     let mut log = node.open(0, story);
     node.commit(&mut log, 300, story);

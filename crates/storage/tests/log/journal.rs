@@ -97,7 +97,7 @@ fn is_served(is_slow: bool, bytes: usize, then: fn(&mut Node, &mut common::Log<M
     let (mut node, story) = (
         Node::new(
             empty(),
-            ottla_storage::journal::Size::new(2 << 20, 0),
+            ottla_storage::journal::Size::new(2 << 20, 0, 1),
             is_slow,
         ),
         &mut Story::default(),

@@ -39,7 +39,7 @@ fn start_as(disk: &MemDisk, node: i32) -> Node {
         pending(),
     ));
     let logs = Logs::in_dirs(disk.clone(), dirs, 1000);
-    Node::of(disk.clone(), logs, Size::new(1 << 20, 0), false)
+    Node::of(disk.clone(), logs, Size::new(1 << 20, 0, 1), false)
 }
 
 fn start(disk: &MemDisk) -> Node {

@@ -29,14 +29,9 @@ pub struct Size {
 
 impl Size {
     /// With many logs, the file grows in steps of `bytes`, up to `bytes_max`. Zero `bytes` mean no journal.
+    /// It has each group `copies` times.
     #[must_use]
-    pub fn new(bytes: u64, bytes_max: u64) -> Size {
-        Size::with_copies(bytes, bytes_max, 1)
-    }
-
-    /// The same for a file that has each group so many times.
-    #[must_use]
-    pub fn with_copies(bytes: u64, bytes_max: u64, copies: u64) -> Size {
+    pub fn new(bytes: u64, bytes_max: u64, copies: u64) -> Size {
         let copies = copies.max(1);
         let ring_bytes = (bytes / copies).next_multiple_of(u64::from(BLOCK));
         Size {
@@ -246,7 +241,7 @@ mod tests {
             steps in vec((0..16u8, 0..8_192usize, 0..6usize), 0..600),
             copies in 1..=2u64,
         ) {
-            let size = Size::with_copies(copies << 16, copies << 18, copies);
+            let size = Size::new(copies << 16, copies << 18, copies);
             let (mut space, mut owners, mut round) = (Space::new(size), BTreeMap::new(), 0);
             let mut next_at = 0;
             for (kind, bytes, logs) in steps {
