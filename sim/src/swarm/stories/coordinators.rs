@@ -3,8 +3,8 @@
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::Story;
 use super::steps::{ambush, calm_down, is_plain, isolate, node, operate, plan, set, set_replicas};
-use super::{Plot, Story};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
     CleanRestart, CutLink, Kill, KillClient, Partition, PowerLoss, StallDisk,
@@ -23,55 +23,43 @@ pub(super) const STORIES: &[Story] = &[
         name: "uncommitted-marker",
         about: "a leader restarts while a marker is not committed",
         nodes: 3,
-        plot: Plot::Told {
-            suits: has_two_brokers,
-            tell: restart_at_a_marker,
-        },
+        suits: has_two_brokers,
+        tell: restart_at_a_marker,
     },
     Story {
         name: "wrong-brokers",
         about: "a quiet broker is cut off, and a client asks it after its successor",
         nodes: 3,
-        plot: Plot::Told {
-            suits: has_two_brokers,
-            tell: ask_wrong_brokers,
-        },
+        suits: has_two_brokers,
+        tell: ask_wrong_brokers,
     },
     Story {
         name: "late-joins",
         about: "static members miss rebalances, and stay in their group",
         nodes: 1,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: delay_joins,
-        },
+        suits: is_plain,
+        tell: delay_joins,
     },
     Story {
         name: "stalled-queue",
         about: "the disk of a busy queue stalls for longer than a lock",
         nodes: 1,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: stall_a_queue,
-        },
+        suits: is_plain,
+        tell: stall_a_queue,
     },
     Story {
         name: "missed-term",
         about: "the leader of a queue misses a whole term of another broker",
         nodes: 3,
-        plot: Plot::Told {
-            suits: has_two_brokers,
-            tell: hide_a_term,
-        },
+        suits: has_two_brokers,
+        tell: hide_a_term,
     },
     Story {
         name: "late-share-state",
         about: "requests to a share coordinator arrive after their repetitions",
         nodes: 3,
-        plot: Plot::Told {
-            suits: has_two_brokers,
-            tell: delay_share_state,
-        },
+        suits: has_two_brokers,
+        tell: delay_share_state,
     },
 ];
 

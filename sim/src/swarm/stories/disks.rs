@@ -2,8 +2,8 @@
 
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::Story;
 use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles};
-use super::{Plot, Story};
 use crate::cluster::has_full_disk;
 use crate::faults::ambush::Cue;
 use crate::faults::kinds::{
@@ -20,59 +20,45 @@ pub(super) const STORIES: &[Story] = &[
         name: "twin-logs",
         about: "blocks land in logs whose batches have the same sizes",
         nodes: 1,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: confuse_twins,
-        },
+        suits: is_plain,
+        tell: confuse_twins,
     },
     Story {
         name: "deferred-writes",
         about: "many logs defer their writes, beside a producer with acks=1, and the node is killed",
         nodes: 1,
-        plot: Plot::Told {
-            suits: |it| is_plain(it) && it.producers.len() > 1,
-            tell: kill_while_writes_wait,
-        },
+        suits: |it| is_plain(it) && it.producers.len() > 1,
+        tell: kill_while_writes_wait,
     },
     Story {
         name: "many-records",
         about: "one segment has about 100,000 records",
         nodes: 1,
-        plot: Plot::Told {
-            suits: |it| is_plain(it) && !it.consumers.is_empty(),
-            tell: fill_a_segment,
-        },
+        suits: |it| is_plain(it) && !it.consumers.is_empty(),
+        tell: fill_a_segment,
     },
     Story {
         name: "replicas-return",
         about: "replicas leave and return, and nodes crash while their logs are new",
         nodes: 2,
-        plot: Plot::Told {
-            suits: |it| {
-                is_plain(it) && it.cluster.brokers().len() == 2 && it.cluster.min_isr() == 1
-            },
-            tell: return_replicas,
-        },
+        suits: |it| is_plain(it) && it.cluster.brokers().len() == 2 && it.cluster.min_isr() == 1,
+        tell: return_replicas,
     },
     Story {
         name: "slow-readers",
         about: "reads of a replaced leader are still under way when it truncates",
         nodes: 3,
-        plot: Plot::Told {
-            suits: |it| is_plain(it) && !it.consumers.is_empty(),
-            tell: read_slowly,
-        },
+        suits: |it| is_plain(it) && !it.consumers.is_empty(),
+        tell: read_slowly,
     },
     Story {
         name: "no-room",
         about: "a full disk takes back new segments, or loses the space that the reserve has freed",
         nodes: 1,
-        plot: Plot::Told {
-            suits: |it| is_plain(it) && has_full_disk(it),
-            tell: |rng, scenario| match rng.below(4) {
-                0 => take_back_segments(rng, scenario),
-                _ => fill_twice(rng, scenario),
-            },
+        suits: |it| is_plain(it) && has_full_disk(it),
+        tell: |rng, scenario| match rng.below(4) {
+            0 => take_back_segments(rng, scenario),
+            _ => fill_twice(rng, scenario),
         },
     },
 ];

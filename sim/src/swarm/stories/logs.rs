@@ -3,11 +3,11 @@
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::Story;
 use super::steps::{
     ambush, calm_down, has_spare_brokers, is_plain, node, operate, plan, set, set_replicas,
     set_roles, steady_producer, stop, write_one_partition,
 };
-use super::{Plot, Story};
 use crate::faults::Fault;
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
 use crate::faults::kinds::{AfterSync, FailSync, Kill, PowerLoss, RollingRestart, StallDisk};
@@ -22,64 +22,50 @@ pub(super) const STORIES: &[Story] = &[
         name: "replica-away",
         about: "a replica returns to a leader that has compacted or deleted what it lacks",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: keep_a_replica_away,
-        },
+        suits: is_plain,
+        tell: keep_a_replica_away,
     },
     Story {
         name: "unclean-table",
         about: "an unclean election takes back records that a replica has compacted",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: lose_compacted_records,
-        },
+        suits: is_plain,
+        tell: lose_compacted_records,
     },
     Story {
         name: "renew-at-start",
         about: "a topic is deleted and created again while a broker opens its logs",
         nodes: 2,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: renew_at_starts,
-        },
+        suits: is_plain,
+        tell: renew_at_starts,
     },
     Story {
         name: "failing-directory",
         about: "a log directory fails before the controller knows what is in it",
         nodes: 2,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: fail_a_directory,
-        },
+        suits: is_plain,
+        tell: fail_a_directory,
     },
     Story {
         name: "changing-rights",
         about: "rights change quickly, under low quotas or while the controller restarts",
         nodes: 2,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: change_rights,
-        },
+        suits: is_plain,
+        tell: change_rights,
     },
     Story {
         name: "idle-producers",
         about: "producers expire and return, while their partition moves and a broker restarts",
         nodes: 4,
-        plot: Plot::Told {
-            suits: has_spare_brokers,
-            tell: expire_producers,
-        },
+        suits: has_spare_brokers,
+        tell: expire_producers,
     },
     Story {
         name: "emptied-segments",
         about: "all records are deleted, and crashes come in pairs",
         nodes: 1,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: crash_with_emptied_segments,
-        },
+        suits: is_plain,
+        tell: crash_with_emptied_segments,
     },
 ];
 

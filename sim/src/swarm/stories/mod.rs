@@ -2,12 +2,10 @@
 //!
 //! A story takes a random scenario that suits it, and plans its own faults and clients there. The settings, the
 //! times and the schedule stay random, and the usual checks judge the run. The stories take turns in every eighth seed.
-//! A preset only requires some features, and takes no turn.
 
 mod coordinators;
 mod disks;
 mod logs;
-mod presets;
 mod replication;
 mod shared_faults;
 mod steps;
@@ -16,7 +14,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use super::features::BASICS;
-use super::{Given, draw_at_random, draw_having};
+use super::{Given, draw_at_random};
 use crate::scenario::Scenario;
 
 /// A chain of events.
@@ -28,18 +26,9 @@ pub struct Story {
     about: &'static str,
     /// The number of nodes.
     nodes: u8,
-    plot: Plot,
-}
-
-#[derive(Debug)]
-enum Plot {
-    Told {
-        /// Whether it can begin with this scenario. About one in a hundred must do.
-        suits: fn(&Scenario) -> bool,
-        tell: fn(&mut ChaCha8Rng, &mut Scenario),
-    },
-    /// The names of features.
-    Preset(&'static [&'static str]),
+    /// Whether it can begin with this scenario. About one in a hundred must do.
+    suits: fn(&Scenario) -> bool,
+    tell: fn(&mut ChaCha8Rng, &mut Scenario),
 }
 
 impl PartialEq for Story {
@@ -51,10 +40,6 @@ impl PartialEq for Story {
 impl Eq for Story {}
 
 fn all() -> impl Iterator<Item = &'static Story> {
-    told().chain(presets::STORIES)
-}
-
-fn told() -> impl Iterator<Item = &'static Story> {
     let lists = [
         replication::STORIES,
         disks::STORIES,
@@ -74,7 +59,7 @@ pub(super) fn parser() -> impl TypedValueParser<Value = &'static Story> {
 /// The story that this seed tells in the general swarm, if any.
 pub(super) fn of_seed(seed: u64) -> Option<&'static Story> {
     let turn = (seed % 8 == 4).then_some(seed / 8)?;
-    told().nth((turn % told().count() as u64) as usize)
+    all().nth((turn % all().count() as u64) as usize)
 }
 
 impl Story {
@@ -84,17 +69,13 @@ impl Story {
             nodes: Some(self.nodes),
             ..Given::default()
         };
-        let (suits, tell) = match self.plot {
-            Plot::Told { suits, tell } => (suits, tell),
-            Plot::Preset(features) => return draw_having(seed, given, features).scenario,
-        };
         let basics: Vec<_> = BASICS.iter().collect();
         let mut scenario = (0..100_000)
             .map(|_| draw_at_random(rng.below(u64::MAX), given, &basics, &[]).scenario)
-            .find(suits)
+            .find(self.suits)
             .expect("some scenarios suit each story");
         (scenario.seed, scenario.schedule) = (seed, seed);
-        tell(rng, &mut scenario);
+        (self.tell)(rng, &mut scenario);
         let storm_ms = scenario.storm_ms;
         scenario.faults.retain(|planned| planned.at_ms <= storm_ms);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
@@ -105,24 +86,6 @@ impl Story {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_features_of_each_preset_exist_and_fit_together() {
-        for story in all() {
-            let given = Given {
-                nodes: Some(story.nodes),
-                ..Given::default()
-            };
-            if let Plot::Preset(features) = story.plot {
-                assert_eq!(
-                    draw_having(0, given, features).lacks(features),
-                    [""; 0],
-                    "{}",
-                    story.name
-                );
-            }
-        }
-    }
 
     #[test]
     fn each_story_can_be_written_to_a_file_and_read_again() {

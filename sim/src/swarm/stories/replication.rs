@@ -5,11 +5,11 @@ use std::ops::Range;
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::Story;
 use super::steps::{
     ambush, calm_down, has_spare_brokers, is_plain, isolate, node, operate, plan, set,
     set_replicas, set_roles, stop, write_one_partition,
 };
-use super::{Plot, Story};
 use crate::cluster::{BROKEN_MS, HANG_FROM_MS, HANG_MS};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
@@ -31,137 +31,109 @@ pub(super) const STORIES: &[Story] = &[
         name: "take-turns",
         about: "brokers run in turns, with unclean elections",
         nodes: 4,
-        plot: Plot::Told {
-            suits: has_spare_brokers,
-            tell: take_turns,
-        },
+        suits: has_spare_brokers,
+        tell: take_turns,
     },
     Story {
         name: "one-full-disk",
         about: "a leader's disk stays full",
         nodes: 3,
-        plot: Plot::Told {
-            suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
-            tell: fill_one_disk,
-        },
+        suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
+        tell: fill_one_disk,
     },
     Story {
         name: "one-hung-disk",
         about: "a leader's disk hangs",
         nodes: 3,
-        plot: Plot::Told {
-            suits: |it| {
-                is_plain(it)
-                    && it.cluster.replicas() > it.cluster.min_isr()
-                    && it.cluster.founders().len() >= 3
-            },
-            tell: hang_one_disk,
+        suits: |it| {
+            is_plain(it)
+                && it.cluster.replicas() > it.cluster.min_isr()
+                && it.cluster.founders().len() >= 3
         },
+        tell: hang_one_disk,
     },
     Story {
         name: "broken-links",
         about: "a broker stays cut off from some of the other nodes",
         nodes: 4,
-        plot: Plot::Told {
-            suits: has_spare_brokers,
-            tell: break_links,
-        },
+        suits: has_spare_brokers,
+        tell: break_links,
     },
     Story {
         name: "come-back",
         about: "a broker returns with less than it had, while old requests are under way",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: come_back,
-        },
+        suits: is_plain,
+        tell: come_back,
     },
     Story {
         name: "damaged-replica",
         about: "a replica with short epochs is damaged, and may have to lead",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: damage_a_replica,
-        },
+        suits: is_plain,
+        tell: damage_a_replica,
     },
     Story {
         name: "damaged-retry",
         about: "damage hides batches from a leader, and their producers send them again",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: retry_damaged_batches,
-        },
+        suits: is_plain,
+        tell: retry_damaged_batches,
     },
     Story {
         name: "busy-operator",
         about: "replicas move, while records are deleted or changes of the ISR are late",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: move_replicas,
-        },
+        suits: is_plain,
+        tell: move_replicas,
     },
     Story {
         name: "deposed-leader",
         about: "a leader is cut off at an append, and later leads again",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: depose_a_leader,
-        },
+        suits: is_plain,
+        tell: depose_a_leader,
     },
     Story {
         name: "stale-leader",
         about: "a replaced leader still answers the members of a group",
         nodes: 3,
-        plot: Plot::Told {
-            suits: |it| {
-                !it.world.damage
-                    && it.tenants.is_none()
-                    && it.queue.is_none()
-                    && (it.pipeline.as_ref().and_then(|it| it.group.as_ref()))
-                        .is_some_and(|it| it.copies)
-            },
-            tell: keep_a_stale_leader,
+        suits: |it| {
+            !it.world.damage
+                && it.tenants.is_none()
+                && it.queue.is_none()
+                && (it.pipeline.as_ref().and_then(|it| it.group.as_ref()))
+                    .is_some_and(|it| it.copies)
         },
+        tell: keep_a_stale_leader,
     },
     Story {
         name: "hard-elections",
         about: "voters fail during the founding, or while one truncates its log",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: disturb_elections,
-        },
+        suits: is_plain,
+        tell: disturb_elections,
     },
     Story {
         name: "shrinking-quorum",
         about: "the voters are removed while one is away, and the others restart",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: shrink_the_quorum,
-        },
+        suits: is_plain,
+        tell: shrink_the_quorum,
     },
     Story {
         name: "late-snapshot",
         about: "the controller changes while its snapshot is on the way to a voter",
         nodes: 3,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: delay_a_snapshot,
-        },
+        suits: is_plain,
+        tell: delay_a_snapshot,
     },
     Story {
         name: "damaged-metadata",
         about: "a single node's metadata log has short epochs, and loses sectors",
         nodes: 1,
-        plot: Plot::Told {
-            suits: is_plain,
-            tell: damage_metadata,
-        },
+        suits: is_plain,
+        tell: damage_metadata,
     },
 ];
 

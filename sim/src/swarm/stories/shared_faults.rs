@@ -2,11 +2,11 @@
 
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::Story;
 use super::steps::{
     calm_down, has_spare_brokers, node, plan, set, set_replicas, set_roles, steady_producer,
     write_one_partition,
 };
-use super::{Plot, Story};
 use crate::cluster::HANG_FROM_MS;
 use crate::faults::kinds::{Kill, Pause, SlowLinks, StallDisk};
 use crate::faults::{Fault, Target};
@@ -20,28 +20,22 @@ pub(super) const STORIES: &[Story] = &[
         name: "slow-links",
         about: "the answers to followers take seconds",
         nodes: 4,
-        plot: Plot::Told {
-            suits: has_spare_brokers,
-            tell: slow_links,
-        },
+        suits: has_spare_brokers,
+        tell: slow_links,
     },
     Story {
         name: "all-disks-hang",
         about: "the disks of all brokers hang, with or without a controller",
         nodes: 4,
-        plot: Plot::Told {
-            suits: has_spare_brokers,
-            tell: hang_all_disks,
-        },
+        suits: has_spare_brokers,
+        tell: hang_all_disks,
     },
     Story {
         name: "paused-controller",
         about: "the only controller stands still until all sessions are over",
         nodes: 4,
-        plot: Plot::Told {
-            suits: has_spare_brokers,
-            tell: pause_the_controller,
-        },
+        suits: has_spare_brokers,
+        tell: pause_the_controller,
     },
 ];
 
