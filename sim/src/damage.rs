@@ -106,7 +106,7 @@ impl LogDamage {
 /// journal, and a start does without one that fails its checksum. An old content can cause a false alarm.
 fn is_harmless(file: &str, kind: HarmKind) -> bool {
     use HarmKind::{BitRot, LatentSector, TailGarbage, Unreadable};
-    use storage::names::{JOURNAL_DISK, JOURNAL_POSITION_PREFIX};
+    use storage::format::names::{JOURNAL_DISK, JOURNAL_POSITION_PREFIX};
     (file.starts_with(JOURNAL_POSITION_PREFIX) || file.starts_with(JOURNAL_DISK))
         && matches!(kind, BitRot | LatentSector | TailGarbage | Unreadable)
 }
@@ -168,20 +168,22 @@ impl Damage {
             (_, Some(file), _) if is_harmless(file, harm.kind) => return,
             // A file without a name cannot be opened any more.
             (None, _, _) | (_, Some("disk-reserve" | "clock"), _) => return,
-            (_, Some(file), _) if file.starts_with(storage::names::COMMITTED_ENDS) => return,
+            (_, Some(file), _) if file.starts_with(storage::format::names::COMMITTED_ENDS) => {
+                return;
+            }
             _ => {
                 self.whole.any |= !is_derived;
                 return;
             }
         };
         // The copy of a move between log directories becomes the log.
-        let moved = dir.strip_suffix(storage::names::MOVE_SUFFIX);
+        let moved = dir.strip_suffix(storage::format::names::MOVE_SUFFIX);
         let dir = moved
             .and_then(|it| it.rsplit_once('.'))
             .map_or(dir, |(log, _)| log);
         if !is_derived {
             self.log_in(dir).add(file, harm.kind);
-        } else if file.ends_with(storage::names::SNAPSHOT) {
+        } else if file.ends_with(storage::format::names::SNAPSHOT) {
             self.snapshots.insert(dir.to_owned());
         }
     }

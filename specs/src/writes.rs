@@ -6,7 +6,7 @@
 
 use stateright::{Model, Property};
 use storage::Health;
-use storage::state::Mark;
+use storage::format::state::Mark;
 use storage::write::schedule::{AHEAD_BYTES_MAX, ClaimSpace, Facts, Job, Pace, WriteSchedule};
 use types::{Mono, NextOffset};
 

@@ -8,7 +8,7 @@ use admin::output::{self, Output};
 use anyhow::{Context as _, Result};
 use clap::Parser;
 use env::Env as _;
-use storage::names::{self, parse_segment_file};
+use storage::format::names::{self, parse_segment_file};
 use storage::tools::{DumpOptions, Row, dump};
 
 use super::Script;

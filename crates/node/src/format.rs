@@ -19,7 +19,7 @@ use env::Env;
 use env_tokio::TokioEnv;
 use security::sasl::scram::{Credential, Hash, Salt};
 use storage::StorageError;
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use types::ClusterId;
 
 use crate::settings::cluster::VOTERS;

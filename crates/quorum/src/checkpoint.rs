@@ -14,7 +14,7 @@ use raft::{SnapshotId, VoterSet};
 use records::{Batch, BatchBuilder, Batches, Codec, ControlRecord};
 use state_machine::{KeyValue, LogRecord, for_each_record};
 use storage::error::StorageError;
-use storage::files;
+use storage::format::files;
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob};
 
 use super::voters;

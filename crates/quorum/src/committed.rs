@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use env::{Disk, Env};
 use raft::QuorumReplica;
 use storage::error::StorageError;
-use storage::files;
+use storage::format::files;
 use types::{Mono, NextOffset};
 
 use super::open::{directory, read_small};

@@ -13,7 +13,7 @@ use peers::Address;
 use raft::ReplicaKey;
 use serde::{Deserialize, Serialize};
 use storage::error::StorageError;
-use storage::files;
+use storage::format::files;
 use types::Uuid;
 
 use super::open::read_small;

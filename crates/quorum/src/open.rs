@@ -113,7 +113,7 @@ impl<E: Env> Found<E> {
             Err(error @ StorageError::Damaged { .. }) if has_others => {
                 sometimes!(Uncommon: "a damaged metadata log is set aside");
                 renew(&mut identity, disk, logs.path(), fresh).await?;
-                let to = storage::log_dir::set_aside(disk, &path, Some(fresh)).await?;
+                let to = storage::dirs::log_dir::set_aside(disk, &path, Some(fresh)).await?;
                 env.observe(Seen::Truncated {
                     partition: METADATA_PARTITION,
                     to: NextOffset(0),
@@ -416,7 +416,7 @@ async fn renew(
 }
 
 pub async fn has_partitions(disk: &impl Disk, log_dir: &Path) -> Result<bool, StorageError> {
-    let found = storage::log_dir::partitions(disk, log_dir).await?;
+    let found = storage::dirs::log_dir::partitions(disk, log_dir).await?;
     Ok(found.iter().any(|dir| dir.topic != METADATA_TOPIC))
 }
 
@@ -433,7 +433,7 @@ pub(crate) async fn read_small(
     use std::io::ErrorKind::{NotADirectory, PermissionDenied};
     let mut failures = 0;
     loop {
-        let error = match storage::files::read_whole(disk, path).await {
+        let error = match storage::format::files::read_whole(disk, path).await {
             Ok(bytes) => return Ok(bytes),
             Err(error) => error,
         };

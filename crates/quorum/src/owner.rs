@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use env::Disk;
 use storage::error::StorageError;
-use storage::files;
+use storage::format::files;
 use types::{BrokerId, ClusterId, Uuid};
 
 use super::open::{directory, is_missing, read_small};

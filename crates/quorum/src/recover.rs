@@ -17,7 +17,7 @@ use protocol::{AbortTransactionRecord, ConfigRecord, MetadataRecord, ProducerIds
 use raft::{ElectionState, VoterSet};
 use rand_core::Rng;
 use storage::Logs;
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use storage::error::StorageError;
 use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, TimestampMs, Uuid};
 
@@ -175,7 +175,7 @@ pub async fn recover_quorum<E: Env>(
         }
     };
     if is_damaged {
-        storage::log_dir::set_aside(disk, &directory(log_dir), Some(fresh)).await?;
+        storage::dirs::log_dir::set_aside(disk, &directory(log_dir), Some(fresh)).await?;
     }
     let key = voters::key(node_id.0, directory_id);
     let mut identity = Identity::load(disk, log_dir, key, fresh).await?;

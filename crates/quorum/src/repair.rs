@@ -102,7 +102,7 @@ pub async fn repair_metadata<E: Env>(
         return Ok(Vec::new());
     };
     if marks::exists(disk, &ahead::mark_path(log_dir)).await {
-        let to = storage::log_dir::set_aside(disk, &dir, Some(fresh)).await?;
+        let to = storage::dirs::log_dir::set_aside(disk, &dir, Some(fresh)).await?;
         return Ok(vec![format!(
             "the metadata of this node are now in {}; it copies those of its cluster when it starts",
             to.display()

@@ -48,7 +48,7 @@ pub(crate) async fn rebuild<E: Env>(
     }
     let (log, recovered) = match open_files(env, logs, cluster_id, None).await {
         Err(StorageError::Damaged { .. }) => {
-            storage::log_dir::set_aside(disk, &dir, Some(fresh_id(env))).await?;
+            storage::dirs::log_dir::set_aside(disk, &dir, Some(fresh_id(env))).await?;
             open_files(env, logs, cluster_id, None).await?
         }
         opened => opened?,
@@ -137,7 +137,7 @@ async fn topics_on_disk(
 ) -> Result<BTreeMap<(String, Uuid), BTreeMap<i32, i32>>, StorageError> {
     let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
     for data_dir in data_dirs {
-        for dir in storage::log_dir::partitions(disk, data_dir).await? {
+        for dir in storage::dirs::log_dir::partitions(disk, data_dir).await? {
             if let Some(id) = dir.topic_id.filter(|_| dir.topic != METADATA_TOPIC) {
                 let epoch = last_epoch(disk, &dir).await.unwrap_or(0);
                 (topics.entry((dir.topic, id)).or_default()).insert(dir.partition.0, epoch);
@@ -148,9 +148,11 @@ async fn topics_on_disk(
 }
 
 async fn last_epoch(disk: &impl Disk, dir: &PartitionDir) -> Option<i32> {
-    let path = dir.path.join(storage::names::STATE);
-    let bytes = storage::files::read_whole(disk, &path).await.ok()??;
-    let state = storage::state::StateFile::decode(&bytes).ok()?;
+    let path = dir.path.join(storage::format::names::STATE);
+    let bytes = storage::format::files::read_whole(disk, &path)
+        .await
+        .ok()??;
+    let state = storage::format::state::StateFile::decode(&bytes).ok()?;
     Some(state.epochs.last()?.epoch.0)
 }
 

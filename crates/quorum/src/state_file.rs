@@ -55,7 +55,7 @@ impl<D: Disk> StateFile<D> {
     /// Writes the file and makes it durable.
     pub async fn store(self, state: ElectionState) -> Result<(), StorageError> {
         let text = Bytes::from(print(&state));
-        let stored = storage::files::replace_durably(&self.disk, &self.path, text).await;
+        let stored = storage::format::files::replace_durably(&self.disk, &self.path, text).await;
         stored.map_err(StorageError::io(&self.path))
     }
 }

@@ -266,7 +266,7 @@ async fn read_at<E: Env>(
     let is_fresh =
         |(last, at): &(PathBuf, Mono)| last == path && env.clock().mono() < at.after_ms(CHECK_MS);
     if position == 0 && !checked.as_ref().is_some_and(is_fresh) {
-        let whole = storage::files::read_whole(env.disk(), path)
+        let whole = storage::format::files::read_whole(env.disk(), path)
             .await
             .map_err(failed)?;
         let checking = move || super::voters::outline(whole.unwrap_or_default());

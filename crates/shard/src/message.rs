@@ -14,7 +14,7 @@ use partition::{Acks, Appended, Fence, Follower};
 use protocol::Str;
 use storage::error::ReadError;
 use storage::read::Rest;
-use storage::time_lookup::Search;
+use storage::read::time_lookup::Search;
 use tokio::sync::oneshot;
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionEpoch, TimestampMs,
@@ -397,7 +397,7 @@ impl<D: env::Disk> FetchAnswer<D> {
 
     /// The producers as the field `ottla_producers` of a response has them.
     pub fn encoded_producers(&self) -> Bytes {
-        storage::producer_snapshot::encode(self.producers.iter().copied())
+        storage::format::producer_snapshot::encode(self.producers.iter().copied())
     }
 
     pub fn lasting_failure(index: usize, error: ErrorCode) -> Self {

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use env::{Env, OpenMode, Wall};
 use env_tokio::{Runtime, RuntimeOptions};
-use ottla_storage::{Goal, Log, LogConfig, LogIdentity, batch_meta};
+use ottla_storage::{Goal, Log, LogConfig, LogIdentity, format::batch_meta};
 use partition::LogState;
 use records::{BatchBuilder, BatchHeader, Codec};
 use types::{

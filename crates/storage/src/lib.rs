@@ -61,11 +61,3 @@ pub use write::failure::JobError;
 pub use write::job::{JobDone, JobOutcome};
 pub use write::schedule::Goal;
 pub use write::sync::SyncDone;
-
-// Other crates may name these modules without their folder.
-pub use dirs::{dir, known, log_dir, logs, placement, pulse, relocation, reserve};
-pub use format::{batch_meta, claims, files, index, names, producer_snapshot, proof, state};
-pub use read::{read_ahead, time_lookup, transactions};
-pub use recovery::torn_tail;
-pub use upkeep::{compaction, retention};
-pub use write::{job, journal, sync, tail};

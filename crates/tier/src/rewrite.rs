@@ -9,8 +9,8 @@ use bytes::Bytes;
 use metadata::bucket::ObjectId;
 use records::filter::emptied;
 use records::{Batch, BatchHeader, Batches};
-use storage::compaction::{Decision, Filter, Piece};
-use storage::index::TxnEntry;
+use storage::format::index::TxnEntry;
+use storage::upkeep::compaction::{Decision, Filter, Piece};
 use types::{Offset, knob};
 
 use crate::format::{Block, Chunk, ChunkBuilder, Extent, Footer};

@@ -3,7 +3,7 @@
 
 use protocol::ApiKey;
 use serde::{Deserialize, Serialize};
-use storage::names;
+use storage::format::names;
 use world::seed::mix;
 use world::tap::Route;
 use world::{NodeId, World};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use storage::claims::Claims;
-use storage::names;
-use storage::state::StateFile;
+use storage::format::claims::Claims;
+use storage::format::names;
+use storage::format::state::StateFile;
 
 use world::seed::Draw;
 use world::{NodeId, Piece, World};

@@ -60,7 +60,7 @@ fn concerns(path: &str, topic: &str, index: i32) -> bool {
         Some(log) if !path.contains("journal") => log == (topic, index),
         _ => {
             !matches!(name, "disk-reserve" | "clock")
-                && !name.starts_with(storage::names::COMMITTED_ENDS)
+                && !name.starts_with(storage::format::names::COMMITTED_ENDS)
         }
     }
 }

@@ -488,7 +488,7 @@ impl Inner {
                 if header.records_count == 0 {
                     continue;
                 }
-                match storage::batch_meta::of_batch(header, batch.bytes()).control {
+                match storage::format::batch_meta::of_batch(header, batch.bytes()).control {
                     Some(Control::EndTransaction { marker, .. }) => {
                         for (chunk, offset) in open.remove(&producer).unwrap_or_default() {
                             let mut aborted = contents[chunk].1.aborted.iter();

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use records::{BatchHeader, Batches};
-use storage::names;
-use storage::state::StateFile;
+use storage::format::names;
+use storage::format::state::StateFile;
 use types::Uuid;
 use world::{NodeId, World};
 

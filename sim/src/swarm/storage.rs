@@ -1,6 +1,6 @@
 //! Aims faults at the steps that make records durable. A crash at a random time mostly meets an idle disk.
 
-use storage::names::JOURNAL_PREFIX;
+use storage::format::names::JOURNAL_PREFIX;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::builders::at_cue;

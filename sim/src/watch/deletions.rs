@@ -6,9 +6,9 @@
 
 use std::path::Path;
 
-use storage::names::{self, parse_segment_file};
-use storage::producer_snapshot;
-use storage::state::{StateFile, Truncation};
+use storage::format::names::{self, parse_segment_file};
+use storage::format::producer_snapshot;
+use storage::format::state::{StateFile, Truncation};
 use world::{NodeId, World};
 
 use crate::history::History;

@@ -2,7 +2,7 @@
 
 use env::Seen;
 use records::Batches;
-use storage::names::KEPT_SUFFIX;
+use storage::format::names::KEPT_SUFFIX;
 use types::TopicPartition;
 use world::{SeenAt, World};
 

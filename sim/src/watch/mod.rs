@@ -270,7 +270,7 @@ impl Watcher {
         let is_directory = path.parent() == Path::new(METADATA_DIR).parent();
         if is_directory
             && name.starts_with(METADATA_DIR)
-            && name.ends_with(storage::names::STRAY_SUFFIX)
+            && name.ends_with(storage::format::names::STRAY_SUFFIX)
         {
             self.site.history.set_metadata_aside(node_id(node.index()));
         }
@@ -348,7 +348,7 @@ impl Watcher {
             }
             let mut names = world.list(node, dir);
             names.retain(|name| name.ends_with(".log"));
-            let wanted = storage::names::segment_file(end, "log");
+            let wanted = storage::format::names::segment_file(end, "log");
             for name in &names[names
                 .partition_point(|name| *name <= wanted)
                 .saturating_sub(1)..]

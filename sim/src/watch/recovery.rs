@@ -8,9 +8,9 @@ use std::path::Path;
 
 use env::Seen;
 use records::{BatchHeader, Batches};
-use storage::claims::Claims;
-use storage::state::{CleanMarker, StateFile, Truncation};
-use storage::{journal, names, producer_snapshot};
+use storage::format::claims::Claims;
+use storage::format::state::{CleanMarker, StateFile, Truncation};
+use storage::{format::names, format::producer_snapshot, write::journal};
 use types::{NextOffset, Offset, TopicPartition};
 use world::{NodeId, SeenAt, World};
 

@@ -8,8 +8,8 @@ use std::path::Path;
 
 use env::Seen;
 use records::Batches;
-use storage::names::{self, parse_segment_file};
-use storage::state::StateFile;
+use storage::format::names::{self, parse_segment_file};
+use storage::format::state::StateFile;
 use types::TopicPartition;
 use world::{NodeId, SeenAt, World};
 

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use env::{OpenMode, Wall};
 use partition::LogState;
 use records::{Batch, BatchHeader, Batches};
-use storage::compaction::{CompactionConfig, CompactionOrder, Pace, Pass, Replacement};
-use storage::{Goal, Log, LogConfig, LogIdentity, Recovered, StorageError, batch_meta};
+use storage::upkeep::compaction::{CompactionConfig, CompactionOrder, Pace, Pass, Replacement};
+use storage::{Goal, Log, LogConfig, LogIdentity, Recovered, StorageError, format::batch_meta};
 use types::{LeaderEpoch, Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
 use super::disk::{MemDisk, now};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use records::control::end_transaction_batch;
 use records::filter::{Filtered, retain};
 use records::{BatchBuilder, Batches, Codec, EndTransactionMarker, TransactionResult};
-use storage::compaction::Pass;
+use storage::upkeep::compaction::Pass;
 use types::{NextOffset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use super::disk::MemDisk;

@@ -10,8 +10,8 @@ use std::path::Path;
 use env::Disk;
 use metadata::Image;
 use quorum::History;
+use storage::dirs::log_dir::{is_anothers, partitions};
 use storage::error::StorageError;
-use storage::log_dir::{is_anothers, partitions};
 use storage::{LogIdentity, Logs, PartitionDir};
 use types::{Uuid, sometimes};
 
@@ -29,7 +29,7 @@ pub(crate) async fn sweep<D: Disk>(disk: &D, logs: &Logs<D>, image: &Image, hist
     }
 }
 
-/// Tells [`storage::known`] which logs the metadata expect on this node.
+/// Tells [`storage::dirs::known`] which logs the metadata expect on this node.
 pub(crate) async fn review_known<D: Disk>(logs: &Logs<D>, image: &Image) {
     let (me, mut expected) = (image.node_id(), Vec::new());
     for topic in image.topics() {

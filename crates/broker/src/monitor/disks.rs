@@ -6,8 +6,8 @@ use env::Env;
 use flow::wait::pause;
 use metadata::findings::{DirTrouble, DiskReport, Trouble};
 use storage::Pressure;
-use storage::placement::DataDir;
-use storage::pulse::Probed;
+use storage::dirs::placement::DataDir;
+use storage::dirs::pulse::Probed;
 use types::TopicPartition;
 
 use super::{ReplicaSample, replicas};

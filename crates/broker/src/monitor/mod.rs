@@ -49,7 +49,7 @@ use protocol::ApiKey;
 use protocol::describe_quorum_response::PartitionData;
 use shard::flight::FlightRecorder;
 use shard::{EpochAnswer, ShardMessage};
-use storage::placement::DataDir;
+use storage::dirs::placement::DataDir;
 use tokio::sync::{Mutex, oneshot};
 use types::{BrokerId, TopicPartition};
 
@@ -133,7 +133,7 @@ pub struct DirSample {
     pub preallocated_bytes: u64,
     pub free_bytes: Option<u64>,
     pub total_bytes: Option<u64>,
-    pub journal: storage::journal::Sample,
+    pub journal: storage::write::journal::Sample,
 }
 
 impl<E: Env> Monitor<E> {

@@ -23,7 +23,7 @@ const REPORTED_MS_MIN: i64 = 10_000;
 
 /// Call this before anything expires.
 pub(crate) async fn restore<E: Env>(env: &E, logs: &Logs<E::Disk>, limits: &Limits) {
-    let stored = storage::files::read_whole(env.disk(), &logs.path().join(FILE)).await;
+    let stored = storage::format::files::read_whole(env.disk(), &logs.path().join(FILE)).await;
     let stored = stored.ok().flatten().unwrap_or_default();
     logs.clock_jumps().restore(env.clock(), &stored);
     if limits.believes_clock {

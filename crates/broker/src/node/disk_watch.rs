@@ -2,14 +2,14 @@
 //! disk lacks before a write fails.
 //!
 //! As a disk fills up, the logs preallocate less and the journal pauses. Then the directory counts as
-//! full, and refuses produce requests. The reserve ([`storage::reserve`]) is for what must go on:
+//! full, and refuses produce requests. The reserve ([`storage::dirs::reserve`]) is for what must go on:
 //! offsets and metadata for a while, and deletions, which must write something first, for good.
 
 use env::{Disk, Env};
 use flow::wait::{pause, within};
 use futures_util::future::join_all;
 use shard::{ShardMessage, Shards};
-use storage::placement::DataDir;
+use storage::dirs::placement::DataDir;
 use storage::{Logs, Pressure, Reserve, Room};
 
 use crate::config::Limits;

@@ -12,7 +12,7 @@ use shard::{
     Cleaner, Errands, FirstBatches, Holds, Replication, Shard, ShardConfig, ShardMessage, Tiers,
 };
 use storage::Logs;
-use storage::journal::Size;
+use storage::write::journal::Size;
 use tokio::sync::{mpsc, oneshot};
 use types::Mono;
 

@@ -18,7 +18,7 @@ use shard::{
     Errands, Replication, ReplicationConfig, ShardMap, Shards, Tally, log_recovery,
     send_isr_changes,
 };
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use types::{Mono, Uuid};
 
 use super::bucket::BucketTasks;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use env::{Disk, Env};
 use protocol::{ElectLeadersRequest, Str};
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use types::{BrokerId, ErrorCode, Uuid};
 use world::Profile;
 

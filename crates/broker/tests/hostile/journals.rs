@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use broker::Limits;
 use env::Env;
 use protocol::Str;
-use storage::names::{
+use storage::format::names::{
     ENDS_IN_DOUBT, JOURNAL_LOSS_PREFIX, JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX, MAY_LACK_RECORDS,
 };
 use types::ErrorCode;
@@ -186,7 +186,7 @@ fn an_only_replica_waits_until_an_operator_accepts_the_loss_of_its_journal() {
     let disk = cluster.world.env(machine).disk().clone();
     let accepting = async move {
         let log = mark.parent().unwrap();
-        storage::journal::accept_losses(&disk, log.parent().unwrap(), &[log.into()]).await
+        storage::write::journal::accept_losses(&disk, log.parent().unwrap(), &[log.into()]).await
     };
     cluster.world.block_on(machine, accepting).unwrap().unwrap();
     cluster.world.kill(machine);

@@ -63,8 +63,12 @@ fn a_repair_accepts_an_old_directory() {
     let mut site = restored("/more", "b", true);
     let disk = site.stop();
     let accepting = site.on_broker(|_| async move {
-        storage::journal::accept_losses(&disk, "/more".as_ref(), &[PathBuf::from("/more/b-0")])
-            .await
+        storage::write::journal::accept_losses(
+            &disk,
+            "/more".as_ref(),
+            &[PathBuf::from("/more/b-0")],
+        )
+        .await
     });
     accepting.unwrap();
     for end in 1..3 {

@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use records::Batches;
-use storage::names::KEPT_SUFFIX;
+use storage::format::names::KEPT_SUFFIX;
 use types::ErrorCode;
 use world::{Leaves, World};
 

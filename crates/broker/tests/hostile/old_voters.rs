@@ -108,7 +108,7 @@ fn a_disk_from_before_the_cluster_grew_leads_no_second_quorum() {
             cluster.with_disk(1, |env| async move {
                 env.disk().create_dir_all("/state".as_ref()).await.unwrap();
                 let path = "/state/voters".as_ref();
-                (storage::files::replace_durably(env.disk(), path, mark).await).unwrap();
+                (storage::format::files::replace_durably(env.disk(), path, mark).await).unwrap();
             });
         }
         cluster.pause(3_000);

@@ -15,7 +15,7 @@ use client::{
 use env::{Disk, Env, Seen};
 use protocol::fetch_request::{FetchPartition, FetchTopic};
 use protocol::{FetchRequest, FetchResponse};
-use storage::files::{read_whole, replace_durably};
+use storage::format::files::{read_whole, replace_durably};
 use types::{Offset, Uuid};
 
 use crate::site::{Site, Wire, limits};

@@ -58,7 +58,7 @@ impl Nodes {
             for (path, bytes) in copies {
                 let (disk, path) = (env.disk(), Path::new(&path));
                 disk.create_dir_all(path.parent().unwrap()).await.unwrap();
-                (storage::files::replace_durably(disk, path, bytes).await).unwrap();
+                (storage::format::files::replace_durably(disk, path, bytes).await).unwrap();
             }
             let recovery = broker::recover_quorum(&env, "/data".as_ref(), BrokerId(n), request);
             recovery.await.map_err(|error| error.to_string())

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use env::Env;
 use env_tokio::TokioEnv;
-use storage::names::{self, parse_segment_file};
+use storage::format::names::{self, parse_segment_file};
 use storage::tools::{Committed, DumpOptions, Row as DumpRow, dump};
 
 use super::dirs::stat;

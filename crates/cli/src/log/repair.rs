@@ -13,9 +13,9 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use env::{Clock, Disk, Env};
 use env_tokio::TokioEnv;
-use storage::names::META_PROPERTIES;
+use storage::format::names::META_PROPERTIES;
 use storage::tools::{Action, GivenUp, RepairOptions, repair};
-use storage::{LogConfig, journal};
+use storage::{LogConfig, write::journal};
 
 use super::dirs::{data_dirs, logs};
 use super::metadata;

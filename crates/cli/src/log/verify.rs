@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use env::{Disk, Env};
 use env_tokio::TokioEnv;
-use storage::names;
+use storage::format::names;
 use storage::tools::verify::{Severity, Verified, verify, verify_journals};
 
 use super::dirs::{data_dirs, logs};

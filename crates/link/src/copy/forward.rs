@@ -176,7 +176,7 @@ impl Copy {
         BatchMeta {
             log_append_time: topic
                 .is_some_and(|it| it.config.message_timestamp_type == TimestampType::LogAppendTime),
-            ..storage::batch_meta::of_header(header)
+            ..storage::format::batch_meta::of_header(header)
         }
     }
 

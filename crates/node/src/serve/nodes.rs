@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result};
 use env::{Clock, Either3, Env as _, race3};
 use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv, Workers};
 use rustix::process::{Pid, Signal, kill_process};
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use tokio::net::TcpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;

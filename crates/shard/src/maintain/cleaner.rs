@@ -1,7 +1,7 @@
 //! Limits for the compaction of all logs of a node: how many passes run at the same time, and how
 //! fast.
 //!
-//! Kafka calls this the log cleaner, and so do its settings. `storage::compaction` runs a pass, and
+//! Kafka calls this the log cleaner, and so do its settings. `storage::upkeep::compaction` runs a pass, and
 //! `maintain::compaction` chooses the logs.
 
 use std::collections::VecDeque;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use env::{Clock, Env, Spawner, race, watch};
 use metadata::{CleanerConfig, Image};
-use storage::compaction::Pace;
+use storage::upkeep::compaction::Pace;
 use types::Mono;
 
 /// What all compaction passes of a node share.

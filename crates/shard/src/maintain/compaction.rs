@@ -4,7 +4,7 @@ use env::{Clock, Entropy, Env, watch};
 use metadata::TopicConfig;
 use partition::Fence;
 use rand_core::Rng;
-use storage::compaction::{
+use storage::upkeep::compaction::{
     CompactionConfig, CompactionError, CompactionOrder, Dirt, Pass, Replacement,
 };
 use storage::{Logs, ReadPlan};

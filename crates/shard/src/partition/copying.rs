@@ -5,7 +5,7 @@ use env::Env;
 use partition::{FetchPosition, Input, LeaderAnswer};
 use protocol::fetch_response::PartitionData;
 use records::Batches;
-use storage::batch_meta;
+use storage::format::batch_meta;
 use types::{ErrorCode, LogPosition, NextOffset, sometimes};
 
 use super::Partition;

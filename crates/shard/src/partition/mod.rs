@@ -26,8 +26,8 @@ use env::{Env, Seen};
 use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Condition, Cut, Effect, Gate, Input, Origin, Replica, ReplicaConfig};
 use records::BatchHeader;
+use storage::dirs::pulse::Pulse;
 use storage::error::AppendError;
-use storage::pulse::Pulse;
 use storage::write::log_driver::{Done, Event, LogDriver, Pace, Place};
 use types::{ErrorCode, Mono, knob};
 

@@ -4,7 +4,7 @@ use env::Env;
 use partition::{Acks, Input, Origin};
 use records::BatchHeader;
 use state_machine::{Proposal, Refused};
-use storage::batch_meta;
+use storage::format::batch_meta;
 use tokio::sync::oneshot;
 use types::{ErrorCode, NextOffset};
 

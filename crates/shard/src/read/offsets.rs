@@ -1,7 +1,7 @@
 //! Finds offsets and the ends of leader epochs, in the local log and before it.
 
 use env::Env;
-use storage::time_lookup::Search;
+use storage::read::time_lookup::Search;
 use tier::{Part, TieredSearch, TimeGoal};
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
 

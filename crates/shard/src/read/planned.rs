@@ -7,9 +7,9 @@ use bytes::Bytes;
 use env::Disk;
 use metadata::bucket::Head;
 use partition::Fence;
-use storage::index::TxnEntry;
+use storage::format::index::TxnEntry;
 use storage::read::ReadPlan;
-use storage::transactions::AbortedPlan;
+use storage::read::transactions::AbortedPlan;
 use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use crate::News;

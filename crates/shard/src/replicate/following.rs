@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use env::Env;
 use partition::{Cut, EpochEnd, FetchPosition, LeaderAnswer, LeaderOffsets, ProducerRow, Role};
 use protocol::fetch_response::PartitionData;
-use storage::producer_snapshot;
+use storage::format::producer_snapshot;
 use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, sometimes};
 
 use super::{Ask, Demand, Fetchers, Lane, Waiting, backoff_ms};

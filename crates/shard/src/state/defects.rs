@@ -88,7 +88,7 @@ impl<E: Env> PartitionState<E> {
     }
 
     /// The damaged range that has the last record before `end`.
-    pub fn damage_before(&self, end: NextOffset) -> Option<&storage::state::FaultyRange> {
+    pub fn damage_before(&self, end: NextOffset) -> Option<&storage::format::state::FaultyRange> {
         let mut faulty = self.driver.log.faulty().iter();
         faulty.find(|range| range.from.is_before(end) && end <= range.to)
     }

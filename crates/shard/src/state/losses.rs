@@ -10,7 +10,7 @@
 
 use env::Env;
 use partition::{Defect, Remedy};
-use storage::known::Presence;
+use storage::dirs::known::Presence;
 use types::sometimes;
 
 use super::Node;

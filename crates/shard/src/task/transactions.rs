@@ -4,7 +4,7 @@ use env::Env;
 use partition::{Acks, Admission, Input, Origin};
 use records::control::end_transaction_batch;
 use records::{BatchHeader, EndTransactionMarker, TransactionResult};
-use storage::batch_meta;
+use storage::format::batch_meta;
 use txn::Producer;
 use types::{ErrorCode, sometimes};
 

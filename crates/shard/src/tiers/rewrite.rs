@@ -16,7 +16,7 @@ use metadata::Image;
 use metadata::bucket::Head;
 use rand_core::Rng;
 use records::Batches;
-use storage::compaction::{CompactionOrder, Dirt, Filter};
+use storage::upkeep::compaction::{CompactionOrder, Dirt, Filter};
 use tier::format::{Block, Extent, Footer};
 use tier::rewrite::{Draft, Limits};
 use tier::{Part, TierError};

@@ -6,8 +6,8 @@ use env::{Clock, Env, Seen};
 use flow::memory::SharedHeld;
 use partition::{Acks, Appended, Input, Origin};
 use records::Validated;
-use storage::batch_meta;
 use storage::error::AppendError;
+use storage::format::batch_meta;
 use types::{ErrorCode, Mono, NextOffset, Offset};
 
 use super::first_batches::FirstBatches;

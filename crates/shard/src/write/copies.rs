@@ -5,7 +5,7 @@
 use env::Env;
 use partition::{Cut, ProducerState};
 use records::{Batch, BatchHeader};
-use storage::batch_meta;
+use storage::format::batch_meta;
 use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition};
 

@@ -1,7 +1,7 @@
 //! Notices that one log directory of a node is older than another, because only that one came back from a snapshot.
 //!
 //! The first directory and each further one both have a file with the same number, their *generation*. It grows while
-//! logs take records, and at a stop. A start that finds the numbers apart [holds](crate::journal) the logs of the older
+//! logs take records, and at a stop. A start that finds the numbers apart [holds](crate::write::journal) the logs of the older
 //! directory. The number stands still while logs are held, so that the right disk is not old when it returns.
 //!
 //! No acknowledgement waits for the files. A start that cannot read one of them compares nothing.

@@ -1,6 +1,6 @@
 //! What the logs of a log directory know about the space on its disk.
 //!
-//! The [reserve](crate::reserve) finds the [`Pressure`], and the writers of the node obey it. This
+//! The [reserve](crate::dirs::reserve) finds the [`Pressure`], and the writers of the node obey it. This
 //! module also limits *preallocation*, the space that the logs have allocated beyond their records.
 //! Each log holds a `Grant` for that. A grant counts in full until the log allocates again, so
 //! writes need no bookkeeping.

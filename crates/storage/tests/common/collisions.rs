@@ -1,8 +1,8 @@
 //! Checks of sectors whose old and new content have the same digest. `damaged_sectors.rs` runs them as
 //! they are, and `checks` with planted bugs.
 
-use storage::claims::{Claim, DIGESTS_MAX, SECTOR, SectorState, Unsynced};
-use storage::state::Mark;
+use storage::format::claims::{Claim, DIGESTS_MAX, SECTOR, SectorState, Unsynced};
+use storage::format::state::Mark;
 use types::NextOffset;
 
 use super::storage;

@@ -13,7 +13,9 @@ use records::{
     Batch, BatchBuilder, BatchHeader, Batches, Codec, ControlRecord, EndTransactionMarker,
     TransactionResult,
 };
-use storage::compaction::{CompactionConfig, CompactionError, CompactionOrder, Pace, Pass, Stats};
+use storage::upkeep::compaction::{
+    CompactionConfig, CompactionError, CompactionOrder, Pace, Pass, Stats,
+};
 use storage::{JobOutcome, LogConfig};
 use types::{LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
@@ -315,7 +317,7 @@ impl Model {
         flush(&mut self.log, true);
         let (end, path) = (
             self.log.log_end_offset(),
-            super::dir().join(storage::names::STATE),
+            super::dir().join(storage::format::names::STATE),
         );
         self.disk.damage(&path, |bytes| bytes[20] ^= 1);
         let (log, recovered) = open(&self.disk, &self.config).map_err(|it| it.to_string())?;

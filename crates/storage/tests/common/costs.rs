@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use records::{BatchHeader, Codec};
-use storage::placement::DataDir;
-use storage::relocation::Relocation;
-use storage::{LogConfig, Logs, ReadAhead, names};
+use storage::dirs::placement::DataDir;
+use storage::dirs::relocation::Relocation;
+use storage::{LogConfig, Logs, ReadAhead, format::names};
 use types::{NextOffset, Offset, TimestampMs, Uuid};
 
 use super::compaction::{Model, SETTINGS};

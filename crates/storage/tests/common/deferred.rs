@@ -36,7 +36,8 @@ impl Busy {
     pub fn start() -> Busy {
         let (mut node, mut story) = (Node::start_with(empty(), JOURNAL_BYTES), Story::default());
         // The journal stores its position at the same time as it writes the segments.
-        node.disk.spare(storage::names::JOURNAL_POSITION_PREFIX);
+        node.disk
+            .spare(storage::format::names::JOURNAL_POSITION_PREFIX);
         let mut log = node.open(0, &mut story);
         log.set_config(settings());
         let mut other = node.open(1, &mut Story::default());

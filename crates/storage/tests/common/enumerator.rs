@@ -152,7 +152,7 @@ pub fn judge(disk: &MemDisk, config: &LogConfig, story: &Story, ops: usize) -> R
             recovered.faulty
         ));
     }
-    let doubt = super::dir().with_file_name(storage::names::ENDS_IN_DOUBT);
+    let doubt = super::dir().with_file_name(storage::format::names::ENDS_IN_DOUBT);
     if disk.read(&doubt).is_some() {
         return Err("the end of the journal is in doubt".to_owned());
     }

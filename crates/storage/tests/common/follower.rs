@@ -5,8 +5,8 @@ use bytes::Bytes;
 use env::{OpenMode, Wall};
 use partition::{LogState, ProducerRow, ProducerState};
 use records::{BatchBuilder, BatchHeader, Codec};
-use storage::compaction::CompactionError;
-use storage::{LogConfig, ReadAhead, ReadError, Recovered, batch_meta};
+use storage::upkeep::compaction::CompactionError;
+use storage::{LogConfig, ReadAhead, ReadError, Recovered, format::batch_meta};
 use types::{Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use super::compaction::{Alone, Model, SETTINGS};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use env::{Clock, Disk, EntryKind, OpenMode, Wall, watch};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use storage::journal::Size;
+use storage::write::journal::Size;
 use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
 use types::{Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
@@ -198,7 +198,7 @@ pub fn settings() -> LogConfig {
 
 pub fn journals(disk: &MemDisk) -> Vec<PathBuf> {
     let names = disk.names(Path::new("/data")).into_iter();
-    let names = names.filter(|name| name.starts_with(storage::names::JOURNAL_PREFIX));
+    let names = names.filter(|name| name.starts_with(storage::format::names::JOURNAL_PREFIX));
     names.map(|name| Path::new("/data").join(name)).collect()
 }
 
@@ -207,7 +207,7 @@ pub fn ops_since(node: &Node, from: usize) -> Vec<Op> {
     let mut ops = node.disk.ops();
     let is_position = |path: &Path| {
         path.to_string_lossy()
-            .contains(storage::names::JOURNAL_POSITION_PREFIX)
+            .contains(storage::format::names::JOURNAL_POSITION_PREFIX)
     };
     let positions = Vec::from_iter(ops.iter().filter_map(|op| match op {
         Op::Create { path, ino } if is_position(path) => Some(*ino),
@@ -339,11 +339,13 @@ pub fn entries_are_outdated_without_the_claims() {
         node.commit(&mut log, 100, &mut story);
     }
     drop(log);
-    node.disk
-        .unreadable(&super::dir().join(storage::names::CLAIMS), Some(0..512));
+    node.disk.unreadable(
+        &super::dir().join(storage::format::names::CLAIMS),
+        Some(0..512),
+    );
     let (log, found) = now(node.logs.open(identity(), settings(), Wall(0))).unwrap();
     node.disk
-        .unreadable(&super::dir().join(storage::names::CLAIMS), None);
+        .unreadable(&super::dir().join(storage::format::names::CLAIMS), None);
     let (mut log, _) = now(Log::new(log, found.state).truncate(NextOffset(1))).unwrap();
     node.write(&mut log, 2_000, &mut story);
     is_not_overwritten(node, log);
@@ -385,8 +387,11 @@ fn assert_equal_with_either_claim(node: &Node, log: &Log<MemDisk>) {
     };
     for slot in [0, 64 << 10] {
         let (disk, file) = (node.lose_power(), |name| super::dir().join(name));
-        disk.damage(&file(storage::names::STATE), |bytes| bytes[20] ^= 1);
-        disk.unreadable(&file(storage::names::CLAIMS), Some(slot..slot + 512));
+        disk.damage(&file(storage::format::names::STATE), |bytes| bytes[20] ^= 1);
+        disk.unreadable(
+            &file(storage::format::names::CLAIMS),
+            Some(slot..slot + 512),
+        );
         let (opened, recovered) = open(&disk, &settings()).unwrap();
         assert_eq!(recovered.faulty, []);
         assert!(all(&opened) == all(log), "slot {slot}");

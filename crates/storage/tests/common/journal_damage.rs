@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use env::Wall;
-use storage::journal::Size;
+use storage::write::journal::Size;
 use storage::{LogConfig, LogIdentity, StorageError};
 use types::{NextOffset, Offset, PartitionIndex};
 

@@ -10,7 +10,7 @@ use partition::{Applied, EpochCache, LogState};
 use records::BatchHeader;
 use storage::{
     AppendError, Appended, JobDone, JobOutcome, LogConfig, LogIdentity, Recovered, Retained,
-    StorageError, SyncDone, batch_meta,
+    StorageError, SyncDone, format::batch_meta,
 };
 use types::{LeaderEpoch, Mono, NextOffset, Offset};
 

@@ -157,7 +157,7 @@ pub fn a_kill_and_a_power_loss_during_a_compaction() {
 /// The process ends after it has renamed `log-state`, and before it syncs the directory. The power
 /// fails during the recovery, and the old file can return.
 fn kill_then_lose_power(change: impl Fn(&mut Model)) {
-    let state = super::dir().join(storage::names::STATE);
+    let state = super::dir().join(storage::format::names::STATE);
     let killed_after = |calls: u64| {
         let mut model = Model::new(config(), SETTINGS);
         while model.log.segments() < 2 {

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use ottla_storage::tools::verify;
-use ottla_storage::{LogConfig, ReadAhead, ReadError, names};
+use ottla_storage::{LogConfig, ReadAhead, ReadError, format::names};
 use types::{NextOffset, Offset};
 
 use crate::common::Fail;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use env::Wall;
-use ottla_storage::compaction::Pace;
+use ottla_storage::upkeep::compaction::Pace;
 use ottla_storage::{Health, ReadError};
 use records::{Batches, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use env::{Disk, Wall};
-use ottla_storage::names;
+use ottla_storage::format::names;
 use ottla_storage::tools::verify;
 use records::{Codec, TransactionResult};
 use types::{NextOffset, Offset};

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
-use ottla_storage::dir::LogDir;
+use ottla_storage::dirs::dir::LogDir;
 use ottla_storage::{AppendError, Goal, Health, JobError, LogConfig, ReadError, StorageError};
 use records::BatchHeader;
 use types::{BrokerId, LeaderEpoch, NextOffset, Offset, Uuid};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use env::{Disk, Wall};
-use ottla_storage::reserve::FILE;
+use ottla_storage::dirs::reserve::FILE;
 use ottla_storage::{
     AppendError, Goal, Health, JobError, LogConfig, LogIdentity, Logs, Pressure, Reserve,
 };

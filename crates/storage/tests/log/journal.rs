@@ -4,9 +4,9 @@ use std::cell::Cell;
 
 use env::{Disk, Wall};
 use futures_util::FutureExt;
-use ottla_storage::placement::DataDir;
+use ottla_storage::dirs::placement::DataDir;
 use ottla_storage::tools::verify;
-use ottla_storage::{Goal, LogConfig, Logs, names};
+use ottla_storage::{Goal, LogConfig, Logs, format::names};
 use types::{NextOffset, Uuid};
 
 use crate::common;
@@ -97,7 +97,7 @@ fn is_served(is_slow: bool, bytes: usize, then: fn(&mut Node, &mut common::Log<M
     let (mut node, story) = (
         Node::new(
             empty(),
-            ottla_storage::journal::Size::new(2 << 20, 0, 1),
+            ottla_storage::write::journal::Size::new(2 << 20, 0, 1),
             is_slow,
         ),
         &mut Story::default(),

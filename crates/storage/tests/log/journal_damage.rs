@@ -3,8 +3,8 @@
 use std::cell::Cell;
 
 use env::Wall;
-use ottla_storage::journal::{accept_losses, find_losses};
-use ottla_storage::{Logs, StorageError, names};
+use ottla_storage::write::journal::{accept_losses, find_losses};
+use ottla_storage::{Logs, StorageError, format::names};
 use types::NextOffset;
 
 use crate::common::enumerator::{Story, empty, subsets};

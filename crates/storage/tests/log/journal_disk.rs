@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use env::{Disk, OpenOptions};
 use futures_util::FutureExt;
-use ottla_storage::journal::{OwnDisk, Owner, Size, accept_losses};
-use ottla_storage::placement::DataDir;
-use ottla_storage::{Logs, names};
+use ottla_storage::dirs::placement::DataDir;
+use ottla_storage::write::journal::{OwnDisk, Owner, Size, accept_losses};
+use ottla_storage::{Logs, format::names};
 use types::{BrokerId, NextOffset, Uuid};
 
 use crate::common::enumerator::{Story, empty};

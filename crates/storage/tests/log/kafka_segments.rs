@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use env::{Disk, File, OpenOptions, Wall};
 use ottla_storage::tools::{DumpOptions, Severity, dump, verify};
-use ottla_storage::{LogConfig, LogIdentity, Recovered, producer_snapshot};
+use ottla_storage::{LogConfig, LogIdentity, Recovered, format::producer_snapshot};
 use records::{Batches, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex, ProducerId, TimestampMs};
 

@@ -142,7 +142,7 @@ fn a_log_without_segments_is_not_anothers_for_a_damaged_topic_id() {
     let (disk, logs) = node();
     let dir = open(&logs, 1).unwrap().dir().to_path_buf();
     let is_anothers = |id| {
-        now(ottla_storage::log_dir::is_anothers(
+        now(ottla_storage::dirs::log_dir::is_anothers(
             &disk,
             &dir,
             Uuid([id; 16]),

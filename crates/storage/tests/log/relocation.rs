@@ -5,8 +5,8 @@ use std::path::Path;
 
 use env::{Disk, Wall};
 use ottla_storage::Logs;
-use ottla_storage::placement::{Assignment, DataDir};
-use ottla_storage::relocation::Relocation;
+use ottla_storage::dirs::placement::{Assignment, DataDir};
+use ottla_storage::dirs::relocation::Relocation;
 use types::Uuid;
 
 use crate::common::follower::{FETCH, Follower, Step, three_segments};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use env::Wall;
 use ottla_storage::tools::{RepairOptions, Repaired, repair, verify};
-use ottla_storage::{FaultyRange, LogConfig, StorageError, names};
+use ottla_storage::{FaultyRange, LogConfig, StorageError, format::names};
 use records::TransactionResult::{Abort, Commit};
 use records::{Batches, Codec};
 use types::{NextOffset, Offset};

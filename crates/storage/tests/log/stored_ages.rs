@@ -1,7 +1,7 @@
 //! The lines of `log-state` about the expiry of producers.
 
 use env::Wall;
-use ottla_storage::state::StateFile;
+use ottla_storage::format::state::StateFile;
 use types::{NextOffset, Offset};
 
 use crate::common::{MemDisk, append, batch, config, create, dir, flush, now, open};

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
-use ottla_storage::index::TxnEntry;
+use ottla_storage::format::index::TxnEntry;
 use ottla_storage::tools::verify;
 use ottla_storage::{
-    AppendError, Health, LogConfig, LogIdentity, ReadResult, Recovered, batch_meta,
+    AppendError, Health, LogConfig, LogIdentity, ReadResult, Recovered, format::batch_meta,
 };
 use partition::{Control, LogState, Marker, ProducerRow};
 use proptest::prelude::*;

@@ -12,7 +12,7 @@ use metadata::bucket::{IndexRef, ObjectId};
 use partition::{EpochEntry, ProducerRow, SEQUENCES_KEPT};
 use records::filter::emptied;
 use records::{Attributes, Batch, BatchHeader, Batches, crc32c};
-use storage::index::TxnEntry;
+use storage::format::index::TxnEntry;
 use types::{
     LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, Wall,
 };

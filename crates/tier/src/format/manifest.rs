@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes};
 use metadata::bucket::{IndexRef, ObjectId};
 use partition::{DELETED_BATCHES_MAX, EpochCache, EpochEntry, ProducerRow, ProducerState};
 use records::crc32c;
-use storage::producer_snapshot;
+use storage::format::producer_snapshot;
 use types::{NextOffset, Offset, Sequence, TimestampMs, Uuid, Wall};
 
 use super::chunk::RecentBatches;

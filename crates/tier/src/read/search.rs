@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use metadata::bucket::Head;
 use records::Batches;
-use storage::time_lookup::{Wanted, latest};
+use storage::read::time_lookup::{Wanted, latest};
 use storage::{TimestampOffset, Yield};
 use types::{Offset, TimestampMs, TopicPartition};
 

@@ -17,7 +17,7 @@ use partition::Control;
 use protocol::Str;
 use records::pointer::Pointer;
 use records::{Batch, Batches};
-use storage::batch_meta;
+use storage::format::batch_meta;
 use types::{NextOffset, Offset, ProducerId, TopicPartition};
 
 use crate::Part;

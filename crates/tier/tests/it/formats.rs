@@ -14,7 +14,7 @@ use ottla_tier::rewrite::{Draft, Limits};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use storage::index::TxnEntry;
+use storage::format::index::TxnEntry;
 use types::{BrokerId, NextOffset, Offset, PartitionIndex, TopicPartition, Uuid, Wall};
 
 use crate::{batch, chunk};

@@ -612,7 +612,7 @@ fn damage_metadata(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         let fault = DamagedFile {
             ending: format!(
                 "__cluster_metadata-0/{}",
-                storage::names::segment_file(0, "log")
+                storage::format::names::segment_file(0, "log")
             ),
             unreadable: true,
             down_ms: 10,

@@ -14,8 +14,8 @@ use metadata::topic::DIRECTORY_LOST;
 use metadata::{Image, PartitionRegistration};
 use protocol::AssignReplicasToDirsRequest;
 use protocol::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-use storage::known::{KnownLogs, Presence};
-use storage::placement::Placement;
+use storage::dirs::known::{KnownLogs, Presence};
+use storage::dirs::placement::Placement;
 use types::{TopicPartition, Uuid, knob};
 
 use super::LogDirs;

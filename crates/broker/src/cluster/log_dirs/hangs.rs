@@ -16,8 +16,8 @@ use flow::wait::pause;
 use futures_util::future::{join, join_all};
 use metadata::Image;
 use storage::Logs;
-use storage::placement::DataDir;
-use storage::pulse::Probed;
+use storage::dirs::placement::DataDir;
+use storage::dirs::pulse::Probed;
 use tokio::sync::Notify;
 use types::sometimes;
 

@@ -2,8 +2,8 @@
 
 use env::{Entropy, Env};
 use flow::wait::pause;
-use storage::dir::LogDir;
-use storage::journal::{OwnDisk, Owner};
+use storage::dirs::dir::LogDir;
+use storage::write::journal::{OwnDisk, Owner};
 
 use super::{DataDir, LOGGER};
 use crate::cluster::fresh_id;

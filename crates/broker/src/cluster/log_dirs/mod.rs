@@ -1,6 +1,6 @@
 //! Several log directories (`log.dirs`, KIP-858): opens them, and notices when one fails.
 //!
-//! [`storage::placement`] knows which log is where, and [`assignments`] tells the controller. When a
+//! [`storage::dirs::placement`] knows which log is where, and [`assignments`] tells the controller. When a
 //! directory fails, the node closes its logs, and the next heartbeat makes the controller elect other
 //! leaders for them. The first directory has the metadata log, so the node cannot run without it.
 
@@ -21,14 +21,14 @@ use std::sync::Arc;
 use env::Env;
 use flow::wait::pause;
 use shard::{ShardMessage, Shards};
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use storage::{Logs, StorageError};
 use types::{ClusterId, TopicPartition};
 
 use crate::cluster::ClusterView;
 use crate::config::BrokerConfig;
 
-pub(crate) use storage::placement::DataDir;
+pub(crate) use storage::dirs::placement::DataDir;
 
 const LOGGER: &str = "ottla_broker::log_dirs";
 

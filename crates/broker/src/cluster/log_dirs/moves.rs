@@ -1,5 +1,5 @@
 //! Moves replicas between the directories of this node. A directory takes part in one move at a time.
-//! [`storage::relocation`] has the steps. A restart forgets the moves that are not finished.
+//! [`storage::dirs::relocation`] has the steps. A restart forgets the moves that are not finished.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use flow::wait::{pause, within};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::Image;
 use shard::ShardMessage;
-use storage::relocation::Relocation;
+use storage::dirs::relocation::Relocation;
 use storage::{LogIdentity, StorageError};
 use tokio::sync::{Notify, RwLock, RwLockReadGuard, oneshot};
 use types::{TopicPartition, sometimes};

@@ -5,7 +5,7 @@ use std::path::Path;
 use env::{Disk, Entropy, Env};
 use metadata::names::METADATA_TOPIC;
 use storage::StorageError;
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use types::{ClusterId, Uuid};
 
 use super::roster::{Content, Roster};

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use env::{Clock, Disk, Env, File, OpenOptions, SyncKind};
 use flow::wait::within;
 use storage::StorageError;
-use storage::dir::LogDir;
-use storage::placement::DataDir;
-use storage::pulse::Probed;
+use storage::dirs::dir::LogDir;
+use storage::dirs::placement::DataDir;
+use storage::dirs::pulse::Probed;
 use tokio::sync::Notify;
 
 use crate::cluster::ClusterView;

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use env::Disk;
-use storage::{StorageError, files};
+use storage::{StorageError, format::files};
 use types::Uuid;
 
 const NAME: &str = "log-dirs";

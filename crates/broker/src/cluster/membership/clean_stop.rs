@@ -8,7 +8,7 @@ use std::path::Path;
 
 use env::Disk;
 use serde::{Deserialize, Serialize};
-use storage::files;
+use storage::format::files;
 
 const LOGGER: &str = "ottla_broker::membership::clean_stop";
 

@@ -9,7 +9,7 @@ use metadata::Image;
 use peers::{Address, Peers};
 use protocol::DescribeClusterRequest;
 use quorum::QuorumError;
-use storage::dir::LogDir;
+use storage::dirs::dir::LogDir;
 use storage::error::StorageError;
 use types::{BrokerId, ClusterId};
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use env::{Disk, Either, Env, race};
 use quorum::{Found, QuorumError, voters};
-use storage::files;
+use storage::format::files;
 
 use crate::cluster::ClusterView;
 use crate::config::address;

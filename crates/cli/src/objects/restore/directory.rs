@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use env_tokio::TokioEnv;
 use metadata::{Image, TopicImage};
 use records::Batch;
-use storage::names;
+use storage::format::names;
 use types::{BrokerId, Offset};
 
 /// A segment has 31 bits for the positions and the offsets of its batches.

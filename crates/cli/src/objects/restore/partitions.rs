@@ -7,7 +7,7 @@ use std::path::Path;
 use metadata::names::SCHEMAS_TOPIC;
 use metadata::{Image, TopicImage};
 use records::BatchHeader;
-use storage::producer_snapshot;
+use storage::format::producer_snapshot;
 use tier::TierError;
 use tier::format::Extent;
 use tier::restore::logs::{Item, Logs};

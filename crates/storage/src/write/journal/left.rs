@@ -93,7 +93,7 @@ impl Journal {
     }
 
     /// Keeps the entries of these logs, although their directories are absent. The names are the short ones of
-    /// [`crate::known`].
+    /// [`crate::dirs::known`].
     pub(crate) fn await_logs(&self, names: BTreeSet<String>) {
         self.lock().awaited_logs = names;
     }
@@ -106,7 +106,8 @@ impl Journal {
     }
 
     fn awaits(&self, name: &str) -> bool {
-        crate::known::short_name_of(name).is_some_and(|it| self.lock().awaited_logs.contains(&it))
+        crate::dirs::known::short_name_of(name)
+            .is_some_and(|it| self.lock().awaited_logs.contains(&it))
     }
 
     pub(super) fn drop_old_entries(&self, name: &str) {

@@ -107,7 +107,7 @@ pub fn snapshots_of_the_future() {
     let (disk, _) = five();
     let path = dir().join("00000000000000000009.snapshot");
     let file = now(disk.open(&path, OpenOptions::CREATE)).unwrap();
-    let bytes = ottla_storage::producer_snapshot::encode([producer(8)].into_iter());
+    let bytes = ottla_storage::format::producer_snapshot::encode([producer(8)].into_iter());
     now(file.write_at(0, vec![bytes])).unwrap();
     let (_, recovered) = open(&disk, &large()).unwrap();
     assert!(recovered.state.producers.is_empty());

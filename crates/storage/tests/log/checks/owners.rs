@@ -2,8 +2,8 @@
 
 use env::{Disk, Wall};
 use futures_util::FutureExt;
-use ottla_storage::dir::LogDir;
-use ottla_storage::placement::{Assignment, DataDir};
+use ottla_storage::dirs::dir::LogDir;
+use ottla_storage::dirs::placement::{Assignment, DataDir};
 use ottla_storage::{LogIdentity, Logs};
 use types::{BrokerId, Uuid};
 
@@ -56,7 +56,7 @@ pub fn a_deleted_topic_is_not_opened_late() {
 
 /// A misdirected write does that.
 pub fn a_log_with_the_state_of_another_stays() {
-    let state = dir().join(ottla_storage::names::STATE);
+    let state = dir().join(ottla_storage::format::names::STATE);
     let other = LogIdentity {
         topic_id: Uuid([9; 16]),
         ..identity()
