@@ -633,6 +633,8 @@ fn replay_scenario(
         let filter = log
             .parse::<Targets>()
             .map_err(|error| SimError::Log(error.to_string()))?;
+        let inherited = broker::program::inherited_levels(&filter);
+        let filter = filter.with_targets(inherited);
         // The broker's log, with simulated time.
         let log = tracing_subscriber::fmt::layer()
             .with_timer(WorldTime)

@@ -18,9 +18,6 @@
 //! | `monitor` | what the node shows about itself |
 //!
 //! There are no locks held across an await, and hardly any state shared between tasks.
-//!
-//! Operators set log levels by names such as `ottla_broker::membership`. A file whose logger has another
-//! name than its module states it as `LOGGER`, and its events name that as their target.
 
 pub mod config;
 pub mod node;

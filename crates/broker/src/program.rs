@@ -65,6 +65,24 @@ pub struct InvalidRecords {
 /// The logger from which all others inherit their level.
 pub const ROOT_LOGGER: &str = "root";
 
+/// The crates that inherit the level of a logger although their names do not begin with it.
+#[must_use]
+pub fn parts_of(logger: &str) -> &'static [&'static str] {
+    match logger {
+        "ottla_broker" => &["ottla_quorum", "ottla_shard", "ottla_tier"],
+        _ => &[],
+    }
+}
+
+/// The levels that the parts of these loggers inherit.
+pub fn inherited_levels<'a>(
+    named: impl IntoIterator<Item = (&'a str, LevelFilter)>,
+) -> Vec<(&'static str, LevelFilter)> {
+    let named = BTreeMap::from_iter(named);
+    let parts = (named.iter()).flat_map(|(it, level)| parts_of(it).iter().map(|it| (*it, *level)));
+    parts.filter(|(it, _)| !named.contains_key(it)).collect()
+}
+
 /// The loggers of the process, for the resource type `BROKER_LOGGER` of the config APIs.
 pub trait LogLevels: Send + Sync {
     /// Each logger with the level that is in effect.

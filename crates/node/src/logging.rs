@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use admin::exit::Failure;
 use admin::stderr::{PrintableFields, json_stderr, stderr};
 use anyhow::Result;
-use broker::program::LogLevels;
+use broker::program::{LogLevels, inherited_levels};
 use clap::ValueEnum;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -110,7 +110,10 @@ fn parse(source: &str, text: &str) -> Result<Targets> {
     };
     let parts = text.trim_end_matches([',', ' ']).split(',');
     let filter = parts.map(str::trim).try_fold(Targets::new(), add);
-    Ok(filter.ok_or_else(|| Failure::usage(format!("{source}{text} is invalid")).next(HOW))?)
+    let filter =
+        filter.ok_or_else(|| Failure::usage(format!("{source}{text} is invalid")).next(HOW))?;
+    let inherited = inherited_levels(&filter);
+    Ok(filter.with_targets(inherited))
 }
 
 #[cfg(test)]
@@ -121,9 +124,9 @@ mod tests {
 
     #[test]
     fn a_filter_has_levels_of_modules_and_nothing_else() {
-        let filter = parse("", "WARN, ottla_broker=debug,ottla_broker::quorum=off,").unwrap();
-        assert!(filter.would_enable("ottla_broker::shard", &Level::DEBUG));
-        assert!(!filter.would_enable("ottla_broker::quorum", &Level::ERROR));
+        let filter = parse("", "WARN, ottla_broker=debug,ottla_quorum=off,").unwrap();
+        assert!(filter.would_enable("ottla_shard::task", &Level::DEBUG));
+        assert!(!filter.would_enable("ottla_quorum::log", &Level::ERROR));
         assert!(filter.would_enable("ottla", &Level::WARN));
         assert!(!filter.would_enable("ottla", &Level::INFO));
         for bad in [

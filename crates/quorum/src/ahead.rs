@@ -13,8 +13,6 @@ use types::NextOffset;
 use super::open::directory;
 use super::{Quorum, QuorumError, marks};
 
-const LOGGER: &str = "ottla_broker::quorum::ahead";
-
 /// An empty file in the directory of the metadata log. It stops every later start, too, because a
 /// later snapshot of the leader would hide the difference.
 pub(crate) const MARK: &str = "quorum-ahead";
@@ -46,7 +44,6 @@ impl<E: Env> Quorum<E> {
 pub(crate) async fn mark(disk: &impl Disk, log_dir: &Path) -> QuorumError {
     marks::create(disk, &mark_path(log_dir)).await;
     tracing::error!(
-        target: LOGGER,
         event = "metadata_ahead",
         "the active controller lacks committed metadata that this node has: deleted users and ACLs can be \
          back, and topics can be missing"

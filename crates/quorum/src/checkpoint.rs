@@ -19,8 +19,6 @@ use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob};
 
 use super::voters;
 
-const LOGGER: &str = "ottla_broker::quorum::checkpoint";
-
 const SUFFIX: &str = ".checkpoint";
 /// The size of the batches in a snapshot.
 const BATCH_BYTES: usize = 1 << 20;
@@ -75,7 +73,7 @@ pub(crate) async fn write<E: Env>(
     files::replace_durably(env.disk(), &path, bytes)
         .await
         .map_err(StorageError::io(&path))?;
-    tracing::info!(target: LOGGER, path = %path.display(), "a snapshot of the metadata log was made");
+    tracing::info!(path = %path.display(), "a snapshot of the metadata log was made");
     Ok(snapshot)
 }
 

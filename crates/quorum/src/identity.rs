@@ -20,8 +20,6 @@ use super::open::read_small;
 use super::voters;
 use crate::Status;
 
-const LOGGER: &str = "ottla_broker::quorum::identity";
-
 const NAME: &str = "quorum-replica";
 
 #[derive(Clone)]
@@ -72,7 +70,7 @@ impl Identity {
                 identity.was_member = !form.may_found;
             }
             Err(error @ StorageError::Damaged { .. }) => {
-                tracing::error!(target: LOGGER, event = "metadata_damaged", %error,
+                tracing::error!(event = "metadata_damaged", %error,
                     "this node does not know which voter it is");
                 (identity.key.directory_id, identity.is_damaged) = (fresh, true);
             }
@@ -125,7 +123,7 @@ impl Identity {
             if others != self.voters && (!others.is_empty() || all.is_only(self.key)) {
                 self.voters = others;
                 if let Err(error) = self.store(env.disk()).await {
-                    tracing::warn!(target: LOGGER, event = "metadata_write_failed",
+                    tracing::warn!(event = "metadata_write_failed",
                         %error, "the addresses of the voters could not be stored");
                 }
             }

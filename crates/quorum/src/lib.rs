@@ -18,9 +18,6 @@
 //!
 //! None of them waits for the disk or the network. If the disk is full, appends can be rolled back. They were not
 //! acknowledged. The log is opened again, and changes are refused until there is space.
-//!
-//! Operators set the log level of this crate as `ottla_broker::quorum`. So each event names the
-//! `LOGGER` of its file as its target.
 
 mod error;
 mod handle;
@@ -105,8 +102,6 @@ pub use self::recover::{QuorumRecovery, RecoveryRequest, found_quorum, recover_q
 pub use self::repair::{METADATA_REPAIR, repair_metadata, verify_metadata};
 pub use self::sample::{QuorumCounts, QuorumSample};
 pub use self::transfer::{PIECE_BYTES_MAX, read_piece};
-
-const LOGGER: &str = "ottla_broker::quorum";
 
 pub const METADATA_PARTITION: TopicPartition = TopicPartition {
     topic_id: Uuid::METADATA_TOPIC,
@@ -390,7 +385,6 @@ impl<E: Env> QuorumTask<E> {
         }
         if is_active && !old.is_active && !voters.is_only(self.quorum.me) {
             tracing::info!(
-                target: LOGGER,
                 event = "controller_elected",
                 epoch = self.quorum.stored.leader_epoch.0,
                 "this node is the active controller"

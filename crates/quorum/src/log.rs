@@ -17,8 +17,6 @@ use super::serve::Served;
 use super::store::{Change, Store};
 use super::{METADATA_PARTITION, Quorum, voters};
 
-const LOGGER: &str = "ottla_broker::quorum::log";
-
 /// An open metadata log with its replica. It is dropped as a whole if a full disk rolls appends back.
 pub(crate) struct MetadataLog<E: Env> {
     pub replica: QuorumReplica,
@@ -216,7 +214,6 @@ impl<E: Env> Quorum<E> {
             // The caller sees that the log has not grown.
             Effect::Rejected { reason, .. } => {
                 tracing::warn!(
-                    target: LOGGER,
                     event = "decision_refused",
                     ?reason,
                     "the quorum refused what the controller decided"
@@ -282,7 +279,6 @@ impl<E: Env> Quorum<E> {
         self.step(Input::TimerFired(Timer::Comparison));
         if (self.log.as_ref()).is_some_and(|log| log.replica.epoch() > epoch) {
             tracing::warn!(
-                target: LOGGER,
                 event = "voters_not_compared",
                 ?silent,
                 "the quorum elects a leader without some voters: if this node's disk is an old snapshot, \

@@ -7,8 +7,6 @@ use storage::error::StorageError;
 
 use super::{QuorumError, ahead, missed};
 
-const LOGGER: &str = "ottla_broker::quorum::marks";
-
 /// Returns why the node must not start, if it has left a mark.
 pub async fn check_marks(disk: &impl Disk, log_dir: &Path) -> Result<(), QuorumError> {
     if exists(disk, &log_dir.join(missed::MARK)).await {
@@ -31,7 +29,7 @@ pub(crate) async fn create(disk: &impl Disk, path: &Path) {
         disk.sync_dir(parent(path)).await
     };
     if let Err(error) = marking.await {
-        tracing::warn!(target: LOGGER, event = "metadata_write_failed",
+        tracing::warn!(event = "metadata_write_failed",
             %error, "cannot create the file {}", path.display());
     }
 }

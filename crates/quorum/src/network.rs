@@ -14,8 +14,6 @@ use types::{BrokerId, ErrorCode};
 use super::wire::{Answered, Asked, Rpc};
 use super::{Job, Quorum, QuorumError, voters};
 
-const LOGGER: &str = "ottla_broker::quorum::network";
-
 /// After so many fetches without a leader, the search for one slows down.
 const QUICK_SEARCHES: usize = 40;
 const WARNING_MS: i64 = 10_000;
@@ -259,7 +257,7 @@ impl<E: Env> Quorum<E> {
             let is_lost = self.network.searches > QUICK_SEARCHES
                 && !matches!(call.request, Request::BeginEpoch { .. });
             if is_lost && self.network.warning.rings(now) {
-                tracing::warn!(target: LOGGER, event = "controller_unreachable",
+                tracing::warn!(event = "controller_unreachable",
                     address, %failure, "this node finds no leader of the quorum, and a controller does not answer");
             }
             if matches!(

@@ -32,8 +32,6 @@ use super::store::run_cut;
 use super::{METADATA_PARTITION, committed, voters};
 use crate::QuorumSettings;
 
-const LOGGER: &str = "ottla_broker::quorum::open";
-
 /// Segments are deleted as a whole, when snapshots contain their records.
 pub(crate) const SEGMENT_BYTES: u32 = 32 << 20;
 
@@ -118,7 +116,7 @@ impl<E: Env> Found<E> {
                     partition: METADATA_PARTITION,
                     to: NextOffset(0),
                 });
-                tracing::error!(target: LOGGER, event = "metadata_damaged", %error, to = %to.display(),
+                tracing::error!(event = "metadata_damaged", %error, to = %to.display(),
                     "the metadata log is damaged: it is set aside, and copied again from the other voters");
                 Found::read(env, logs, empty, identity).await?
             }
@@ -160,7 +158,7 @@ impl<E: Env> Found<E> {
         };
         let committed = match committed::load(env.disk(), logs.path()).await {
             Err(error @ StorageError::Damaged { .. }) => {
-                tracing::error!(target: LOGGER, event = "metadata_damaged", %error,
+                tracing::error!(event = "metadata_damaged", %error,
                     "the node learns again from its leader what is committed");
                 None
             }
@@ -239,7 +237,7 @@ impl<E: Env> Found<E> {
             };
             let file = StateFile::new(env.disk().clone(), log_dir);
             file.store(self.election).await?;
-            tracing::error!(target: LOGGER, event = "metadata_damaged", %error,
+            tracing::error!(event = "metadata_damaged", %error,
                 "the vote of this node is lost: it is written again from the metadata log");
         }
         Ok(())

@@ -13,8 +13,6 @@ use types::{BrokerId, ClusterId, Uuid};
 
 use super::open::{directory, is_missing, read_small};
 
-const LOGGER: &str = "ottla_broker::quorum::owner";
-
 pub(crate) const NAME: &str = "meta.properties";
 pub const COPY: &str = "meta.properties.copy";
 
@@ -74,8 +72,11 @@ pub async fn restore(disk: &impl Disk, log_dir: &Path) -> Result<(), StorageErro
     };
     let path = log_dir.join(NAME);
     (files::replace_durably(disk, &path, copy).await).map_err(StorageError::io(&path))?;
-    tracing::error!(target: LOGGER, event = "metadata_damaged",
-        "{} {what}: it is restored from {COPY}", path.display());
+    tracing::error!(
+        event = "metadata_damaged",
+        "{} {what}: it is restored from {COPY}",
+        path.display()
+    );
     Ok(())
 }
 
@@ -89,7 +90,7 @@ pub async fn keep_copy(disk: &impl Disk, log_dir: &Path) {
     }
     let copy = [checksum_line(&text).as_bytes(), &text].concat();
     if let Err(error) = files::replace_durably(disk, &log_dir.join(COPY), copy.into()).await {
-        tracing::warn!(target: LOGGER, event = "metadata_write_failed", %error, "cannot write the file {COPY}");
+        tracing::warn!(event = "metadata_write_failed", %error, "cannot write the file {COPY}");
     }
 }
 

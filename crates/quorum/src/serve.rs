@@ -15,8 +15,6 @@ use super::replay::{READ_BYTES, read};
 use super::wire::{Answered, Asked, TOPIC};
 use super::{Job, Quorum, voters};
 
-const LOGGER: &str = "ottla_broker::quorum::serve";
-
 /// A fetch waits at most this long, whatever it asks for.
 const WAIT_MS_MAX: i32 = 5_000;
 /// DescribeQuorum leaves out observers that have not fetched for this long, as in Kafka.
@@ -104,7 +102,7 @@ impl<E: Env> Quorum<E> {
         let (now, request) = (self.now(), asked.request);
         if asked.cluster_id.as_deref() != Some(self.replay.image.cluster_id().as_str()) {
             if self.network.warning.rings(now.mono) {
-                tracing::error!(target: LOGGER, event = "other_cluster", its_cluster = ?asked.cluster_id,
+                tracing::error!(event = "other_cluster", its_cluster = ?asked.cluster_id,
                     "a node of another cluster takes this node for a controller; if this node has lost \
                      its disk, move its directory aside and start it with --join");
             }
@@ -129,7 +127,6 @@ impl<E: Env> Quorum<E> {
             _ if log.replica.voters().latest().is_only(self.me) && log.replica.is_leader() => {
                 if self.network.warning.rings(now.mono) {
                     tracing::error!(
-                        target: LOGGER,
                         event = "other_cluster",
                         ?request,
                         "this node is the only voter, but another quorum has the same cluster id; if this node \

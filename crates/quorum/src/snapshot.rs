@@ -15,8 +15,6 @@ use types::{Mono, TimestampMs};
 use super::checkpoint::{Snapshot, list, load, remove, write};
 use super::{Job, Jobs};
 
-const LOGGER: &str = "ottla_broker::quorum::snapshot";
-
 /// How long to wait after a snapshot could not be written or deleted.
 const REST_MS: i64 = 10_000;
 
@@ -60,7 +58,7 @@ impl Snapshots {
                     break;
                 }
                 Err(error) => {
-                    tracing::error!(target: LOGGER, event = "metadata_damaged",
+                    tracing::error!(event = "metadata_damaged",
                         %error, "a snapshot of the metadata log cannot be read: the one before it is taken");
                     kept.pop();
                     // One that the disk refused may be sound.
@@ -206,7 +204,7 @@ impl Snapshots {
             Ok(Some(made)) => self.add(made),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(target: LOGGER, event = "metadata_write_failed",
+                tracing::warn!(event = "metadata_write_failed",
                     %error, "a snapshot of the metadata log has to wait");
                 self.bytes = self.bytes.max(1);
                 self.not_before = now.after_ms(REST_MS);

@@ -21,8 +21,6 @@ use super::store::Change;
 use super::wire::{TOPIC, check, only};
 use super::{Job, Quorum};
 
-const LOGGER: &str = "ottla_broker::quorum::transfer";
-
 pub const PIECE_BYTES_MAX: i32 = 8 << 20;
 const SNAPSHOT_BYTES_MAX: i64 = 2 << 30;
 /// How long the check of a snapshot's file counts.
@@ -119,7 +117,6 @@ impl<E: Env> Quorum<E> {
         self.is_downloading = false;
         if self.network.warning.rings(self.now().mono) {
             tracing::warn!(
-                target: LOGGER,
                 event = "snapshot_copy_failed",
                 reason,
                 "the leader's snapshot could not be copied: trying again"
@@ -145,7 +142,6 @@ impl<E: Env> Quorum<E> {
         }
         sometimes!(Common: "a copied snapshot replaces the metadata log");
         tracing::info!(
-            target: LOGGER,
             end = id.end.0,
             "the leader's snapshot replaces the metadata log"
         );

@@ -22,8 +22,6 @@ use partition::pack::{FORMAT, Pack};
 use partition::{Effect, Fence, Input, Replica};
 use types::Mono;
 
-const LOGGER: &str = "ottla_broker::flight";
-
 pub const MAGIC: &str = "ottla flight recording, format ";
 pub const STATE: u8 = 0;
 /// The state of this replica did not fit, so this half has none of its steps.
@@ -158,7 +156,6 @@ impl Ring {
         }
         if !fits && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
-                target: LOGGER,
                 event = "flight_recording_failed",
                 topic,
                 "the flight recorder has no room for the state of a replica, and leaves it out: raise ottla.flight.recorder.bytes"

@@ -23,9 +23,6 @@
 //!
 //! A concern owns its state, takes the `PartitionState`, and returns what should happen. It knows neither
 //! the partition nor the task. `cargo xtask layers` checks that.
-//!
-//! Operators set the log levels of this crate as `ottla_broker::shard` and
-//! `ottla_broker::replication`. So each event names the `LOGGER` of its file as its target.
 
 mod config;
 mod handle;

@@ -20,9 +20,6 @@
 //! follow each other without gaps in the file, and without gaps in their offsets, except after
 //! compaction. Records count as durable only after a successful sync. After a failed sync nothing
 //! more counts as durable. Damaged records are never returned, and never make the log shorter.
-//!
-//! Operators set log levels by target, so each log event names a target that does not depend on the
-//! folder of its file.
 
 pub mod log;
 

@@ -19,8 +19,6 @@ use crate::identity::Identity;
 use crate::key::{self, Key, Kind, ObjectKey, SnapshotKey};
 use crate::meter::{Meter, Metered};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 /// The pauses before the further tries of a request.
 const PAUSES_MS: [u64; 2] = [100, 1_000];
 /// An upload may take so many times as long as another request.
@@ -370,11 +368,11 @@ impl Bucket {
         loop {
             match self.store.list(&prefix, None).await {
                 Ok(_) if std::mem::take(&mut has_failed) => {
-                    tracing::info!(target: LOGGER, "the bucket works again");
+                    tracing::info!("the bucket works again");
                 }
                 Ok(_) => {}
                 Err(error) if !std::mem::replace(&mut has_failed, true) => {
-                    tracing::warn!(target: LOGGER, event = "bucket_failed", %error,
+                    tracing::warn!(event = "bucket_failed", %error,
                         "the bucket cannot be listed: trying again");
                 }
                 Err(_) => {}

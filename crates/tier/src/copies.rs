@@ -16,8 +16,6 @@ use crate::format::copies::{decode_defaults, decode_log};
 use crate::key::{self, CopyKey, Key, Subject};
 use crate::{Bucket, TierError};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 /// A copy that has not changed is uploaded again after this time, in case it was deleted.
 pub const REFRESH_MS: i64 = 3_600_000;
 /// So many copies of a subject stay, because the newest can be damaged.
@@ -162,7 +160,7 @@ async fn newest<T>(
     for key in keys.iter().rev() {
         match bucket.read_checked(key.to_string(), WHOLE, decode).await {
             Err(error @ TierError::Broken { .. }) => {
-                tracing::warn!(target: LOGGER, event = "object_broken", %error, "trying an older copy");
+                tracing::warn!(event = "object_broken", %error, "trying an older copy");
             }
             read => return read.map(Some),
         }

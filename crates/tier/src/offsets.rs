@@ -107,7 +107,7 @@ async fn read_all(
         match bucket.read_checked(key.to_string(), WHOLE, decode).await {
             // Older offsets only repeat more work.
             Err(error @ TierError::Broken { .. }) => {
-                tracing::warn!(target: "ottla_broker::objects", %error, "some offsets of groups are left out");
+                tracing::warn!(%error, "some offsets of groups are left out");
                 Ok((key, Positions::default()))
             }
             read => read.map(|it| (key, it)),

@@ -28,8 +28,6 @@ use crate::keeper::{Clearance, Keeper};
 use crate::key::{self, HeartbeatKey, Key, ObjectKey, SnapshotKey};
 use crate::{Bucket, TierError, copies};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 /// How often a node looks whether it has become the active controller, or its settings have changed.
 const CHECK_MS: i64 = 1_000;
 /// A clearance holds for at most this time.
@@ -73,7 +71,7 @@ pub async fn watch_snapshots<E: Env>(env: &E, bucket: &Bucket, image: impl Fn() 
             continue;
         }
         let why = "lacks the newest metadata: check that all nodes share one bucket, and that the controller can write to it";
-        tracing::error!(target: LOGGER, event = "object_broken", "the folder {folder} {why}");
+        tracing::error!(event = "object_broken", "the folder {folder} {why}");
         bucket.meter.note_broken(&folder, why);
     }
 }
@@ -114,8 +112,11 @@ impl<E: Env> Keeper<E> {
             };
             self.bucket.meter.note_locked(locked);
             if let Some(why) = why.filter(|_| warning.rings(self.env.clock().mono())) {
-                tracing::warn!(target: LOGGER, event = "sweep_failed", error = why,
-                    "some objects of deleted records stay in the bucket for now");
+                tracing::warn!(
+                    event = "sweep_failed",
+                    error = why,
+                    "some objects of deleted records stay in the bucket for now"
+                );
             }
         }
     }

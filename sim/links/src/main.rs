@@ -22,6 +22,8 @@ fn main() -> ExitCode {
             eprintln!("the second argument is a log level, such as info or ottla_link=debug");
             return ExitCode::from(2);
         };
+        let inherited = broker::program::inherited_levels(&filter);
+        let filter = filter.with_targets(inherited);
         let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
             let (seconds, node) = (
                 world::trace::moment().0 as f64 / 1e9,

@@ -13,8 +13,6 @@ use crate::context::Context;
 use crate::guard::Create;
 use crate::guard::rejections::Reason;
 
-const LOGGER: &str = "ottla_broker::auto_create";
-
 /// The highest number of records for one request, as for CreateTopics. A topic needs one record,
 /// and one for each partition.
 const RECORDS_MAX: usize = 10_000;
@@ -110,7 +108,6 @@ fn room<E: Env>(context: &Context<E>, image: &Image, wanted: usize) -> usize {
     let room = limit.saturating_sub(partitions) / each.max(1);
     if wanted > room && context.telemetry.rejections.count(Reason::AutoCreate) {
         tracing::warn!(
-            target: LOGGER,
             event = "auto_create_refused",
             topics = wanted,
             partitions,

@@ -17,13 +17,11 @@ use types::{Uuid, sometimes};
 
 use crate::cluster::log_dirs::assignments::hosted;
 
-const LOGGER: &str = "ottla_broker::strays";
-
 /// If this fails, the error is logged and the directories stay.
 pub(crate) async fn sweep<D: Disk>(disk: &D, logs: &Logs<D>, image: &Image, history: &History) {
     for dir in logs.placement().online() {
         if let Err(error) = try_sweep(disk, logs, &dir.path, image, history).await {
-            tracing::error!(target: LOGGER, event = "leftover_log",
+            tracing::error!(event = "leftover_log",
                 %error, "directories that no topic owns could not be set aside");
         }
     }
@@ -65,13 +63,12 @@ async fn try_sweep<D: Disk>(
         if let Some(log) = removed(history, &dir, image) {
             sometimes!(Uncommon: "a start deletes a replica that has moved away");
             logs.delete_closed(&log).await?;
-            tracing::info!(target: LOGGER, log = %dir.path.display(), "deleted a replica that this node no longer has");
+            tracing::info!(log = %dir.path.display(), "deleted a replica that this node no longer has");
             continue;
         }
         sometimes!(Uncommon: "a start sets a log without a topic aside");
         let to = logs.set_aside(&dir.path, dir.topic_id).await?;
         tracing::error!(
-            target: LOGGER,
             event = "leftover_log",
             from = %dir.path.display(), to = %to.display(),
             topic_id = dir.topic_id.map(tracing::field::display),

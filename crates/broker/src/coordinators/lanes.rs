@@ -17,8 +17,6 @@ use types::{BrokerId, ErrorCode, knob};
 
 use crate::cluster::ClusterView;
 
-const LOGGER: &str = "ottla_broker::lanes";
-
 const ITEMS_MAX: usize = 256;
 const REQUESTS_MAX: usize = 4;
 /// Groups come and go, so unused lanes are dropped when there are so many.
@@ -154,7 +152,7 @@ impl<E: Env, R: Batched> Lanes<E, R> {
             if let Err(error) = &results
                 && lock(&lane.warning).rings(cluster.env.clock().mono())
             {
-                tracing::warn!(target: LOGGER, event = "transaction_waiting",
+                tracing::warn!(event = "transaction_waiting",
                     %broker, api = R::KEY.name(), %error, "clients wait, because requests to a broker fail");
             }
             for (reply, result) in replies.into_iter().zip(results.unwrap_or_default()) {

@@ -12,8 +12,6 @@ use env::{Clock, Env};
 
 use crate::guard::Guard;
 
-const LOGGER: &str = "ottla_broker::rejections";
-
 /// How often the summary is logged.
 const REPORT_MS: i64 = 60_000;
 /// Lines for each reason between two summaries.
@@ -172,7 +170,6 @@ pub(crate) async fn report<E: Env>(env: E, rejections: Arc<Rejections>, guard: A
         guard.audit.end_minute();
         if let Some(counts) = rejections.report() {
             tracing::info!(
-                target: LOGGER,
                 event = "requests_refused",
                 counts,
                 "refused in the last minute"

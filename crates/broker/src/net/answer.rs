@@ -12,8 +12,6 @@ use protocol::{ApiKey, Message};
 
 use crate::guard::rejections::Closing;
 
-const LOGGER: &str = "ottla_broker::answer";
-
 /// To check, sort and encode so many entries of a list takes about a millisecond.
 const MANY_ENTRIES: usize = 2_000;
 
@@ -74,7 +72,7 @@ impl Responder {
         match encode_throttled_response(id, header_version, response, version, wait_ms) {
             Ok(chunks) => Outcome::Frame(chunks),
             Err(error) => {
-                tracing::error!(target: LOGGER, event = "internal_error",
+                tracing::error!(event = "internal_error",
                     api = self.key.name(), version, %error, "an answer cannot be encoded");
                 Outcome::Close(Closing::internal(format!(
                     "the answer cannot be encoded: {error}"

@@ -38,8 +38,6 @@ use crate::net::fetch_session::Sessions;
 
 pub(crate) use self::quota::QuotaVerdict;
 
-const LOGGER: &str = "ottla_broker::connection";
-
 /// How long answers may still be written after the client has stopped sending. The client may be gone, which a node
 /// notices only when it writes.
 const LAST_ANSWERS_MS: i64 = 60_000;
@@ -184,15 +182,15 @@ impl End {
     fn log<E: Env>(self, context: &Context<E>, id: u64, addr: SocketAddr) {
         match self {
             End::Eof => {
-                tracing::debug!(target: LOGGER, connection = id, %addr, "closed by the client")
+                tracing::debug!(connection = id, %addr, "closed by the client")
             }
             End::Io(error) => {
-                tracing::debug!(target: LOGGER, connection = id, %addr, %error, "connection lost")
+                tracing::debug!(connection = id, %addr, %error, "connection lost")
             }
             End::Closed(Closing { reason, detail }) => {
                 if context.telemetry.rejections.count(reason) {
                     let reason = reason.label();
-                    tracing::info!(target: LOGGER, connection = id, %addr, reason, detail, "connection closed");
+                    tracing::info!(connection = id, %addr, reason, detail, "connection closed");
                 }
             }
             End::Refused => {}

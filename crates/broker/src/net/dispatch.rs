@@ -22,8 +22,6 @@ use crate::net::answer::{Outcome, Reply, Responder};
 use crate::net::connection::QuotaVerdict;
 use crate::net::peer::Peer;
 
-const LOGGER: &str = "ottla_broker::dispatch";
-
 /// An API that this node serves.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Served {
@@ -399,7 +397,6 @@ fn report_surplus<E: Env>(call: &Call<'_, E>, bytes: usize) {
     let client = software.or(call.client_id.as_deref()).unwrap_or("unknown");
     if call.context.telemetry.surplus_reports.is_due(client) {
         tracing::info!(
-            target: LOGGER,
             client,
             addr = %call.peer.addr,
             api = call.to.key.name(),

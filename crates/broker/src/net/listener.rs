@@ -15,8 +15,6 @@ use crate::context::Context;
 use crate::guard::rejections::Reason;
 use crate::net::connection;
 
-const LOGGER: &str = "ottla_broker::listener";
-
 /// How long a listener pauses after a failed accept. The pause doubles with each further failure.
 const PAUSE_MS_MIN: i64 = 50;
 const PAUSE_MS_MAX: i64 = 1_000;
@@ -88,7 +86,7 @@ pub(crate) async fn accept_loop<E: Env>(
         if let Err(reason) = counted {
             if context.telemetry.rejections.count(reason) {
                 let reason = reason.label();
-                tracing::info!(target: LOGGER, %peer, reason, "refused: too many connections from this address");
+                tracing::info!(%peer, reason, "refused: too many connections from this address");
             }
             continue;
         }
@@ -157,7 +155,7 @@ impl Failures {
         self.count += 1;
         if self.warning.rings(now) {
             let failures = std::mem::take(&mut self.count);
-            tracing::warn!(target: LOGGER, event = "accept_failed", %error, failures, "connections cannot be accepted");
+            tracing::warn!(event = "accept_failed", %error, failures, "connections cannot be accepted");
         }
         self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         self.pause_ms

@@ -12,8 +12,6 @@ use types::Mono;
 
 use crate::config::Limits;
 
-const LOGGER: &str = "ottla_broker::clock_watch";
-
 const FILE: &str = "clock";
 const CHECK_MS: i64 = 1_000;
 /// The stored time must be well within the downtime that a start believes.
@@ -47,14 +45,17 @@ pub(crate) async fn run<E: Env>(env: E, logs: Logs<E::Disk>) {
         let lead_ms = recent_ms();
         let by_ms = lead_ms - std::mem::replace(&mut reported_ms, lead_ms);
         if by_ms >= REPORTED_MS_MIN {
-            tracing::warn!(target: LOGGER, event = "clock_jumped", seconds = by_ms / 1_000,
+            tracing::warn!(
+                event = "clock_jumped",
+                seconds = by_ms / 1_000,
                 "the clock is ahead of the time that this node has seen pass, so records and offsets expire \
-                 later than it says: if the date of this machine is wrong, correct it");
+                 later than it says: if the date of this machine is wrong, correct it"
+            );
         }
         if lead_ms != stored_ms || clock.mono() >= store_at {
             match store(&env, &logs, options).await {
                 Ok(()) => options.create = false,
-                Err(error) => tracing::debug!(target: LOGGER, %error, "cannot store the time"),
+                Err(error) => tracing::debug!(%error, "cannot store the time"),
             }
             (stored_ms, store_at) = (lead_ms, clock.mono().after_ms(STORE_MS));
         }

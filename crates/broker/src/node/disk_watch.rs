@@ -14,8 +14,6 @@ use storage::{Logs, Pressure, Reserve, Room};
 
 use crate::config::Limits;
 
-const LOGGER: &str = "ottla_broker::disk_watch";
-
 /// How often to check the free space.
 const INTERVAL_MS: i64 = 2_000;
 /// Writes that fail within this time have one cause, and get one answer.
@@ -76,7 +74,7 @@ impl<E: Env> Watched<E> {
             match &looked {
                 Ok(room) => self.apply(*room),
                 Err(_) if has_failed => {}
-                Err(error) => tracing::warn!(target: LOGGER, event = "disk_reserve_failed",
+                Err(error) => tracing::warn!(event = "disk_reserve_failed",
                     dir = %self.dir().path.display(), %error,
                     "the disk does not say how much room it has, or the reserve could not be changed"),
             }
@@ -133,18 +131,18 @@ fn report(dir: &DataDir, Room { free, pressure }: Room) {
     let dir = dir.path.display();
     match pressure {
         Pressure::None => {
-            tracing::info!(target: LOGGER, event = "disk_has_room", %dir, free, "the disk has room again");
+            tracing::info!(event = "disk_has_room", %dir, free, "the disk has room again");
         }
-        Pressure::Full => tracing::error!(target: LOGGER, event = "disk_full", %dir, free,
+        Pressure::Full => tracing::error!(event = "disk_full", %dir, free,
             "the disk is full, so produce is refused: make room, delete or trim topics, or lower their \
              retention; on a tiny disk, or one that tells no size, set ottla.disk.reserve.bytes=0"),
         Pressure::Exhausted => {
-            tracing::error!(target: LOGGER, event = "disk_exhausted", %dir, free,
+            tracing::error!(event = "disk_exhausted", %dir, free,
             "the disk is full, and the rest of its reserve is kept for deletions, so produce, offset commits, \
              transactions and new logs are refused: make room, delete or trim topics, or lower their retention")
         }
         Pressure::NoInodes => {
-            tracing::error!(target: LOGGER, event = "disk_lacks_inodes", %dir, free,
+            tracing::error!(event = "disk_lacks_inodes", %dir, free,
             "the file system has no free inodes, so produce and new logs are refused: delete files or topics, \
              or lower the retention of topics with many segments")
         }

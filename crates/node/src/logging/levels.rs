@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use broker::program::{LogLevels, ROOT_LOGGER};
+use broker::program::{LogLevels, ROOT_LOGGER, parts_of};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{Registry, reload};
@@ -18,23 +18,20 @@ const LOGGERS: &[&str] = &[
     "ottla::http",
     "ottla_broker",
     "ottla_broker::api",
-    "ottla_broker::connection",
-    "ottla_broker::dispatch",
-    "ottla_broker::listener",
-    "ottla_broker::log_dirs",
-    "ottla_broker::membership",
-    "ottla_broker::quorum",
-    "ottla_broker::replication",
-    "ottla_broker::shard",
-    "ottla_broker::shard::compaction",
+    "ottla_broker::cluster",
+    "ottla_broker::net",
     "ottla_broker::share",
     "ottla_client",
     "ottla_controller",
     "ottla_group",
     "ottla_partition",
     "ottla_pki",
+    "ottla_quorum",
+    "ottla_shard",
+    "ottla_shard::replicate",
     "ottla_state_machine",
     "ottla_storage",
+    "ottla_tier",
     "ottla_txn",
 ];
 
@@ -87,11 +84,13 @@ impl LogLevels for Levels {
 
     fn set(&self, logger: &str, level: Option<LevelFilter>) {
         let change = |filter: &mut Targets| {
-            let (root, own) = match logger {
+            let (root, level) = match logger {
                 ROOT_LOGGER => (level, None),
-                _ => (filter.default_level(), level.map(|it| (logger, it))),
+                _ => (filter.default_level(), level),
             };
-            let others = filter.iter().filter(|(name, _)| *name != logger);
+            let names = [&[logger], parts_of(logger)].concat();
+            let own = names.iter().filter_map(|name| Some((*name, level?)));
+            let others = filter.iter().filter(|(name, _)| !names.contains(name));
             *filter = Targets::new()
                 .with_targets(others.chain(own))
                 .with_default(root.unwrap_or(LevelFilter::OFF));
@@ -109,19 +108,20 @@ mod tests {
     #[test]
     fn a_logger_inherits_its_level_unless_it_has_one() {
         let filter = |text| parse("", text).unwrap();
-        let (_layer, handle) = reload::Layer::new(filter("warn,ottla_storage::journal=trace"));
+        let (_layer, handle) = reload::Layer::new(filter("warn,ottla_storage::write=trace"));
         let levels = Levels::new(handle, false);
         let seen = || {
             let loggers = levels.list();
-            let names = ["root", "ottla_broker::api", "ottla_storage::journal"];
+            let names = ["root", "ottla_broker::api", "ottla_storage::write"];
             names.map(|it| loggers.get(it).map_or("-".into(), ToString::to_string))
         };
         assert_eq!(seen(), ["warn", "warn", "trace"]);
         levels.set("ottla_broker", Some(LevelFilter::DEBUG));
+        assert_eq!(levels.list()["ottla_shard"], LevelFilter::DEBUG);
         levels.set("root", Some(LevelFilter::ERROR));
-        levels.set("ottla_storage::journal", None);
+        levels.set("ottla_storage::write", None);
         assert_eq!(seen(), ["error", "debug", "error"]);
-        let unchanged = filter("warn,ottla_storage::journal=trace");
+        let unchanged = filter("warn,ottla_storage::write=trace");
         levels.configure(unchanged).unwrap();
         assert_eq!(seen(), ["error", "debug", "error"]);
         levels.configure(filter("info")).unwrap();

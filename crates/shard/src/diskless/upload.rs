@@ -25,8 +25,6 @@ use super::buffer::Load;
 use super::proof::Proof;
 use crate::{ByShard, Produce, Shards, Tiers};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 const UPLOADS_MAX: usize = 64;
 /// The time between two probes of a bucket that is down, and how many of them can wait for the store.
 const PROBE_MS: i64 = 500;
@@ -196,7 +194,7 @@ impl<E: Env> Uploader<'_, E> {
                 }
                 Err(error) => {
                     sometimes!(Rare: "the bucket lacks a shared object that it has acknowledged");
-                    tracing::error!(target: LOGGER, event = "object_broken", %error,
+                    tracing::error!(event = "object_broken", %error,
                         "the bucket may have lost records of diskless topics that were acknowledged in the last seconds");
                     self.tiers.cache.report(part, &error);
                     self.went_down(error.to_string());
@@ -263,8 +261,11 @@ impl<E: Env> Uploader<'_, E> {
         let buffer = &self.tiers.buffer;
         self.proof.revoke();
         if buffer.lock().status.failure.replace(why.clone()).is_none() {
-            tracing::warn!(target: LOGGER, event = "bucket_failed", error = why,
-                "the bucket takes no records of diskless topics, so {outcome}: trying again");
+            tracing::warn!(
+                event = "bucket_failed",
+                error = why,
+                "the bucket takes no records of diskless topics, so {outcome}: trying again"
+            );
             self.is_down.notify_one();
         }
         self.failed.0.send_replace(buffer.last_number());
@@ -285,7 +286,7 @@ impl<E: Env> Uploader<'_, E> {
                 self.tiers.buffer.lock().status.failure = Some(why);
             }
             self.tiers.buffer.lock().status.failure = None;
-            tracing::info!(target: LOGGER, "the bucket takes records of diskless topics again");
+            tracing::info!("the bucket takes records of diskless topics again");
         }
     }
 

@@ -13,8 +13,6 @@ use super::holders::Holder;
 use super::rules::reserve_from;
 use super::{Kind, Ledger};
 
-const LOGGER: &str = "ottla_broker::shard::ledger";
-
 /// So many holders are named.
 const NAMED_MAX: usize = 5;
 
@@ -146,16 +144,20 @@ impl Ledger {
         }
         let (bytes, stalled) = (self.usage.sum(), self.coordinators.stalled.load(Relaxed));
         if stalled > 0 && self.reminders().stalled.rings(now) {
-            tracing::error!(target: LOGGER, event = "client_state_too_large", bytes, budget,
+            tracing::error!(
+                event = "client_state_too_large",
+                bytes,
+                budget,
                 "the stored groups and transactional ids do not fit into memory, so some coordinators do not load: \
-                run `ottla cluster trim --idle 1h` to delete what no client has used for an hour, or give the node more memory");
+                run `ottla cluster trim --idle 1h` to delete what no client has used for an hour, or give the node more memory"
+            );
         } else if bytes > budget && self.reminders().over.rings(now) {
-            tracing::warn!(target: LOGGER, event = "client_state_over_budget", bytes, budget,
+            tracing::warn!(event = "client_state_over_budget", bytes, budget,
                 largest = %self.report().largest(),
                 "groups, offsets, producers and transactional ids take more than ottla.client.state.bytes: \
                 run `ottla cluster trim --idle 1h` to delete what no client has used for an hour, or raise that setting");
         } else if bytes <= budget && self.reminders().high.rings(now) {
-            tracing::warn!(target: LOGGER, event = "client_state_high", used_bytes, budget,
+            tracing::warn!(event = "client_state_high", used_bytes, budget,
                 largest = %self.report().largest(),
                 "groups, offsets, producers and transactional ids are near ottla.client.state.bytes, and at three \
                 quarters of it the largest holders get no more: look for a client that takes new ids again and again");
@@ -165,7 +167,7 @@ impl Ledger {
     pub(super) fn report_refusal(&self, now: Mono, holder: &Holder, kind: Kind) {
         if self.reminders().refused.rings(now) {
             let report = self.report();
-            tracing::warn!(target: LOGGER, event = "client_state_refused",
+            tracing::warn!(event = "client_state_refused",
                 client = %self.describe(holder), kind = kind.name(),
                 used_bytes = report.used_bytes, budget = report.budget_bytes, largest = %report.largest(),
                 "a client gets no new state, because only the reserve of ottla.client.state.bytes is left: make it \

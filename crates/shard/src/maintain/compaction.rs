@@ -14,8 +14,6 @@ use super::cleaner::{PassPace, Place};
 use crate::state::PartitionState;
 use crate::write::copies::settled;
 
-const LOGGER: &str = "ottla_broker::shard::compaction";
-
 /// The smallest size of a read, even if `log.cleaner.io.buffer.size` is lower.
 const PIECE_BYTES_MIN: usize = 4096;
 
@@ -135,7 +133,6 @@ impl Compaction {
                 state.driver.log.finish_compaction(Ok(compacted));
                 let stats = running.pass.stats();
                 tracing::info!(
-                    target: LOGGER,
                     topic = &*state.topic,
                     partition = state.id.partition.0,
                     upto = compacted.0,
@@ -160,7 +157,7 @@ impl Compaction {
                     }
                     _ => None,
                 };
-                tracing::warn!(target: LOGGER, event = "compaction_failed",
+                tracing::warn!(event = "compaction_failed",
                     topic = &*state.topic, partition = state.id.partition.0, %error,
                     "a compaction ended early: it is tried again later");
                 Next::Failed(check.map(|it| (state.replica.fence(), Box::new(it))))

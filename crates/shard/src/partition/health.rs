@@ -7,8 +7,6 @@ use super::Partition;
 use crate::replicate::repair;
 use crate::task::work::Work;
 
-const LOGGER: &str = "ottla_broker::shard::cut_off";
-
 impl<E: Env> Partition<E> {
     pub fn check_health(&mut self, work: &mut Work<E>, lag_ms_max: i64) {
         if self.state.replica.is_leader() {
@@ -43,7 +41,6 @@ impl<E: Env> Partition<E> {
         let now = work.node.now().mono;
         if work.cut_off_warning.rings(now) {
             tracing::warn!(
-                target: LOGGER,
                 event = "leader_cut_off",
                 topic = &*self.state.topic,
                 partition = self.state.id.partition.0,

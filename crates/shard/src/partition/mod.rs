@@ -53,8 +53,6 @@ use crate::write::appends::{Appends, append_error};
 use crate::write::policy;
 use crate::write::producer_claims::ProducerClaims;
 
-const LOGGER: &str = "ottla_broker::shard::partition";
-
 /// How long a written batch can wait for its sync if nobody waits for it. Consumers see only
 /// durable records, so a waiting consumer starts the sync at once.
 const SYNC_DELAY_MS: i64 = 25;
@@ -431,7 +429,7 @@ impl<E: Env> Partition<E> {
                 .add(partition, change),
             Effect::Cut(cut) => self.state.cut = Some(cut),
             Effect::WentOffline { reason } => {
-                tracing::error!(target: LOGGER, event = "replica_offline",
+                tracing::error!(event = "replica_offline",
                     topic = &*self.state.topic, partition = partition.partition.0,
                     %reason, "a partition went offline");
                 work.node.env.observe(Seen::WentOffline { partition });

@@ -18,8 +18,6 @@ use crate::ShardConfig;
 use crate::message::Install;
 use crate::task::work::{Job, Work};
 
-const LOGGER: &str = "ottla_broker::shard::open";
-
 /// An open log, with what recovery found.
 pub(crate) struct OpenLog<E: Env> {
     pub log: Log<E::Disk>,
@@ -90,7 +88,7 @@ impl OpenFailures {
     pub fn add(&mut self, now: Mono, is_new: bool, install: &Install, error: &StorageError) {
         self.waiting += usize::from(is_new);
         if self.warning.rings(now) || (is_new && self.waiting == 1) {
-            tracing::warn!(target: LOGGER, event = "log_open_delayed",
+            tracing::warn!(event = "log_open_delayed",
                 topic = &*install.topic, partition = install.partition.partition.0, %error,
                 waiting = self.waiting, "logs cannot be opened for now: trying again");
         }
@@ -100,7 +98,7 @@ impl OpenFailures {
     pub fn remove(&mut self) {
         self.waiting -= 1;
         if self.waiting == 0 {
-            tracing::info!(target: LOGGER, "every log that could not be opened is open");
+            tracing::info!("every log that could not be opened is open");
         }
     }
 }
@@ -249,7 +247,6 @@ async fn open_now<E: Env>(
         }
         if found.torn_bytes > 0 {
             tracing::info!(
-                target: LOGGER,
                 event = "torn_tail_cut",
                 ?partition,
                 bytes = found.torn_bytes,
@@ -272,7 +269,7 @@ async fn keep_tail<D: Disk>(
     now: Wall,
 ) -> Result<Log<D>, StorageError> {
     let (log, dir) = logs.keep_from(log, from, now).await?;
-    tracing::error!(target: LOGGER, event = "committed_records_kept",
+    tracing::error!(event = "committed_records_kept",
         topic = identity.topic, partition = identity.partition.0,
         from = from.0, to = log.log_end_offset().0, dir = %dir.display(),
         "the leader lacks committed records, and has committed others at their offsets, as after a restore of its disk. \

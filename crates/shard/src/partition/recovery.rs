@@ -8,8 +8,6 @@ use types::Mono;
 
 use crate::message::ShardMessage;
 
-const LOGGER: &str = "ottla_broker::shard::recovery";
-
 /// What recovery found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -81,7 +79,6 @@ pub async fn log_recovery<C: Clock, D: Disk>(
         all += tally;
     }
     tracing::info!(
-        target: LOGGER,
         logs = all.logs,
         unclean = all.unclean,
         torn_bytes = all.torn_bytes,

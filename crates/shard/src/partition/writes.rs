@@ -16,8 +16,6 @@ use crate::tiers;
 use crate::write::copies::{self, Copied, CopyOrder, CopyState};
 use crate::write::requests::Request;
 
-const LOGGER: &str = "ottla_broker::shard::appends";
-
 /// How long a link waits for the commit of its batches before it looks at the log again.
 const COPY_COMMIT_MS: i64 = 10_000;
 
@@ -134,7 +132,6 @@ impl<E: Env> Partition<E> {
         let now = work.node.now().mono;
         if work.overload_warning.rings(now) {
             tracing::warn!(
-                target: LOGGER,
                 event = "log_overloaded",
                 topic = &*self.state.topic,
                 partition = self.state.id.partition.0,

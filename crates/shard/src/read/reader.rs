@@ -24,8 +24,6 @@ use super::plan::read_error;
 use super::planned::Source;
 use crate::{Batches, EpochAnswer, OffsetFound, PlannedRead, Read, ShardMessage, Shards};
 
-const LOGGER: &str = "ottla_broker::planned_read";
-
 /// How long unused read-ahead data stays in memory, at least.
 const IDLE_MS: i64 = 5_000;
 /// How long a question about an old leader epoch waits for the bucket.
@@ -241,7 +239,7 @@ impl<E: Env> Reader<E> {
     async fn report(&self, id: TopicPartition, fence: Fence, error: ReadError) -> ErrorCode {
         let topic = (self.shards.replication.image().topic_by_id(id.topic_id))
             .map(|it| it.name.to_string());
-        tracing::error!(target: LOGGER, event = "read_failed", topic, partition = id.partition.0, %error, "a read failed");
+        tracing::error!(event = "read_failed", topic, partition = id.partition.0, %error, "a read failed");
         let code = read_error(&error);
         rare_pause(&self.env, "failed read is reported late", 50).await;
         let failed = ShardMessage::ReadFailed(id, fence, error);

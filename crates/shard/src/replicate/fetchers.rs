@@ -28,8 +28,6 @@ use super::window::{Load, Window};
 use super::{Replication, backoff_ms};
 use crate::state::broker_epoch;
 
-const LOGGER: &str = "ottla_broker::replication::fetchers";
-
 /// A leader that cannot be reached is logged after so many failures in a row.
 const FAILURES_TO_REPORT: u32 = 10;
 
@@ -207,7 +205,7 @@ impl<E: Env> Fetchers<E> {
                 fetcher.window.narrow();
                 fetcher.failures = fetcher.failures.saturating_add(1);
                 if fetcher.failures == FAILURES_TO_REPORT {
-                    tracing::warn!(target: LOGGER, event = "replication_failed",
+                    tracing::warn!(event = "replication_failed",
                         leader = fetched.leader.0, %error, "cannot fetch from a leader: trying again");
                 }
                 return answers;

@@ -11,8 +11,6 @@ use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, sometime
 use super::{Ask, Demand, Fetchers, Lane, Waiting, backoff_ms};
 use crate::state::PartitionState;
 
-const LOGGER: &str = "ottla_broker::shard::following";
-
 /// How often a paused follower checks whether the throttle lets it go on.
 const RECHECK_MS: i64 = 500;
 /// A partition that cannot be copied is logged after so many failures in a row.
@@ -163,7 +161,7 @@ impl Following {
                 self.paused_until = Some(node.now().mono.after_ms(pause_ms));
                 self.failures = self.failures.saturating_add(1);
                 if self.failures == FAILURES_TO_REPORT {
-                    tracing::warn!(target: LOGGER, event = "replication_failed",
+                    tracing::warn!(event = "replication_failed",
                         topic = &*state.topic, partition = state.id.partition.0,
                         offset = asked.log_end.0, %error, "cannot copy the leader's log: trying again. If it is damaged there, see \
                         \"The only copy is damaged\" in docs/operating/cluster.md");
@@ -289,10 +287,14 @@ pub(crate) fn must_keep_tail<E: Env>(state: &PartitionState<E>, cut: Cut) -> boo
     }
     let is_given_up = state.registration.given_up.contains(&state.node.config.me);
     if is_given_up {
-        tracing::warn!(target: LOGGER, event = "committed_records_lost",
-            topic = &*state.topic, partition = state.id.partition.0,
-            from = cut.end().0, to = state.replica.high_watermark().0,
-            "committed records are dropped, because the winner of an unclean election does not have them");
+        tracing::warn!(
+            event = "committed_records_lost",
+            topic = &*state.topic,
+            partition = state.id.partition.0,
+            from = cut.end().0,
+            to = state.replica.high_watermark().0,
+            "committed records are dropped, because the winner of an unclean election does not have them"
+        );
     }
     !is_given_up
 }

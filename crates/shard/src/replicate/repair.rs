@@ -9,8 +9,6 @@ use types::{ErrorCode, Offset, sometimes};
 
 use crate::state::PartitionState;
 
-const LOGGER: &str = "ottla_broker::shard::repair";
-
 /// What a failed read says about its log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Finding {
@@ -33,7 +31,7 @@ pub(crate) fn note_failed_read<E: Env>(
             let known = state.driver.log.faulty().to_vec();
             state.driver.log.mark_faulty(from, to);
             if state.driver.log.faulty() != known {
-                tracing::error!(target: LOGGER, event = "log_damaged", dir = %state.driver.log.dir().display(),
+                tracing::error!(event = "log_damaged", dir = %state.driver.log.dir().display(),
                     "{error}. If another replica is in sync, the node copies them from there. Otherwise stop the \
                     node, and run `ottla log repair`, which gives them up and keeps all intact records");
             }
@@ -88,7 +86,6 @@ pub(crate) fn trial_answered<E: Env>(
     if let Some(cut) = (state.condition).trial_answered(&state.replica, asked, answer, sent) {
         sometimes!(Uncommon: "a damaged log is copied from the leader again");
         tracing::warn!(
-            target: LOGGER,
             event = "log_repairing",
             topic = &*state.topic,
             partition = state.id.partition.0,

@@ -16,8 +16,6 @@ use types::sometimes;
 use super::Node;
 use crate::message::Install;
 
-const LOGGER: &str = "ottla_broker::shard::losses";
-
 impl<E: Env> Node<E> {
     /// Reports the defect of a log that cannot be opened. Returns whether to replace the log by an empty one.
     pub fn treat_offline(&self, install: &Install, defect: Defect) -> bool {
@@ -46,9 +44,12 @@ impl<E: Env> Node<E> {
                         || install.config.unclean_leader_election_enable) =>
             {
                 sometimes!(Rare: "an empty log takes the place of the last copy");
-                tracing::warn!(target: LOGGER, event = "log_given_up",
-                    topic = &*install.topic, partition = id.partition.0,
-                    "an unclean election has accepted the loss of a missing log: the partition goes on without its records");
+                tracing::warn!(
+                    event = "log_given_up",
+                    topic = &*install.topic,
+                    partition = id.partition.0,
+                    "an unclean election has accepted the loss of a missing log: the partition goes on without its records"
+                );
                 true
             }
             // An empty directory would be in the way of the log's return.
@@ -78,10 +79,10 @@ impl<E: Env> Node<E> {
             dir.display(),
         );
         if self.membership(&install.registration).has_other_copy {
-            tracing::error!(target: LOGGER, event = "log_missing", topic, partition, %dir,
+            tracing::error!(event = "log_missing", topic, partition, %dir,
                 "the log of a replica is missing: it is copied from another replica");
         } else {
-            tracing::error!(target: LOGGER, event = "log_missing", topic, partition, %dir,
+            tracing::error!(event = "log_missing", topic, partition, %dir,
                 "the log of a partition is missing, and no other replica has it, so the partition is offline: bring \
                  its directory or its disk back and restart the node, or accept the loss of its records with {}",
                 text::escape::command!("ottla cluster partitions elect {} --unclean", topic));

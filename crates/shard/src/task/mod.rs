@@ -42,8 +42,6 @@ use slots::Slot;
 use timers::{Alarm, Timer};
 use work::{Job, JobFuture, Work};
 
-const LOGGER: &str = "ottla_broker::shard";
-
 /// How many messages to accept before the next disk operations start.
 const MESSAGES_PER_TURN: usize = 256;
 
@@ -238,14 +236,14 @@ impl<E: Env> Shard<E> {
             Job::CompactionTurn => self.look_for_dirt(),
             Job::Closed(partition, result) => {
                 if let Err(error) = result {
-                    tracing::error!(target: LOGGER, event = "unclean_stop",
+                    tracing::error!(event = "unclean_stop",
                         ?partition, %error, "a log could not be closed cleanly");
                     self.is_clean = false;
                 }
             }
             Job::Deleted(partition, result) => {
                 if let Err(error) = result {
-                    tracing::error!(target: LOGGER, event = "leftover_log",
+                    tracing::error!(event = "leftover_log",
                         ?partition, %error, "a deleted log could not be removed");
                 }
                 self.deleted(partition);

@@ -28,8 +28,6 @@ use crate::partition::Partition;
 use crate::partition::open::{self, Mode, OpenLog, Source};
 use crate::state::PartitionState;
 
-const LOGGER: &str = "ottla_broker::shard::slots";
-
 /// How long a batch waits for a log that is being opened. After a crash this can take minutes, and
 /// producers send the batch again.
 const OPENING_PATIENCE_MS: i64 = 30_000;
@@ -277,7 +275,7 @@ impl<E: Env> Shard<E> {
                 if let StorageError::Missing { dir } = &error {
                     self.work.node.log_missing(&opening.install, dir);
                 } else {
-                    tracing::error!(target: LOGGER, event = "replica_offline",
+                    tracing::error!(event = "replica_offline",
                         topic = &*opening.install.topic, partition = partition.partition.0,
                         %error, "a log cannot be opened: the partition is offline");
                 }
@@ -411,7 +409,6 @@ impl<E: Env> Shard<E> {
         } else if let Some(cut) = partition.state.cut {
             let to = cut.end();
             tracing::info!(
-                target: LOGGER,
                 topic = &*partition.state.topic,
                 partition = id.partition.0,
                 from = partition.state.replica.log_end().0,

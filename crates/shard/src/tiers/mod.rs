@@ -46,8 +46,6 @@ use self::receipts::Receipts;
 use self::repair::{Repair, RepairError, Unreadable};
 use crate::{Buffer, Reader, Shards};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 /// What the shards of a node with a bucket share.
 pub struct Tiers {
     pub cache: Arc<Cache>,

@@ -14,7 +14,6 @@ use tier::key::{Kind, ObjectKey};
 use tier::{Part, TierError};
 use types::{knob, sometimes};
 
-use super::LOGGER;
 use super::replica::Backlog;
 use super::upload::{Failure, Uploader};
 
@@ -157,7 +156,7 @@ impl<E: Env> Uploader<'_, E> {
         let is_expected = is_first && matches!(error, TierError::Unconfirmed { .. });
         let mut warning = self.warning.lock().expect("no holder of this lock panics");
         if !is_expected && warning.rings(self.env.clock().mono()) {
-            tracing::warn!(target: LOGGER, event = "bucket_failed", %error,
+            tracing::warn!(event = "bucket_failed", %error,
                 "an upload has failed, so new records stay on the disks: trying again");
         }
     }

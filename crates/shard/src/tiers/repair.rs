@@ -20,7 +20,6 @@ use tier::rebuild::{Depth, Loss, Piece, Plan, Site, Survey};
 use tier::{Part, TierError};
 use types::{LeaderEpoch, Offset, TopicPartition, Wall, sometimes};
 
-use super::LOGGER;
 use super::local::READ_BYTES;
 use super::replica::Backlog;
 use super::schedule::{Scheduler, survey};
@@ -200,8 +199,11 @@ impl<E: Env> Uploader<'_, E> {
             let topic = image
                 .topic_by_id(backlog.partition.topic_id)
                 .map(|it| &*it.name);
-            tracing::info!(target: LOGGER, topic, partition = backlog.partition.partition.0,
-                "replaced objects that were missing or damaged");
+            tracing::info!(
+                topic,
+                partition = backlog.partition.partition.0,
+                "replaced objects that were missing or damaged"
+            );
         }
         for key in self.cache.alarms().iter().map(|it| it.key) {
             if is_whole && key.partition == backlog.partition && !still_lost.contains(&key.id) {
@@ -261,8 +263,14 @@ impl<E: Env> Uploader<'_, E> {
                     sometimes!(Rare: "an operator gives up the records of a lost chunk");
                     let (image, id) = (self.shards.replication.image(), backlog.partition);
                     let topic = image.topic_by_id(id.topic_id).map(|it| &*it.name);
-                    tracing::warn!(target: LOGGER, event = "records_skipped", topic, partition = id.partition.0,
-                        from = offsets.start.0, to = offsets.end.0, "consumers will skip these offsets, because {cause}");
+                    tracing::warn!(
+                        event = "records_skipped",
+                        topic,
+                        partition = id.partition.0,
+                        from = offsets.start.0,
+                        to = offsets.end.0,
+                        "consumers will skip these offsets, because {cause}"
+                    );
                     let previous = manifest.epochs.epoch_at(offsets.start.plus(-1));
                     let mut builder = self.builder(offsets.start, 0).after(previous);
                     builder.skip_to(

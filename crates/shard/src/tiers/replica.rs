@@ -15,8 +15,8 @@ use tier::{LocalRetention, Miss, Part};
 use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, sometimes};
 
+use super::Order;
 use super::heads::Deletion;
-use super::{LOGGER, Order};
 use crate::diskless::replica::Pointed;
 use crate::maintain::retention::waits_for_dead_letters;
 use crate::message::{DeleteRecords, FetchPartition};
@@ -245,10 +245,14 @@ pub(crate) fn start_anew<E: Env>(
     };
     sometimes!(Rare: "a leader starts anew after the records in the bucket");
     let at = head.start.max(head.end.position());
-    tracing::warn!(target: LOGGER, event = "log_follows_bucket",
-            topic = &*state.topic, partition = state.id.partition.0,
-            log_end = state.replica.log_end().0, bucket_end = at.0,
-            "the new leader lacks records that the bucket has, so its log starts anew after them");
+    tracing::warn!(
+        event = "log_follows_bucket",
+        topic = &*state.topic,
+        partition = state.id.partition.0,
+        log_end = state.replica.log_end().0,
+        bucket_end = at.0,
+        "the new leader lacks records that the bucket has, so its log starts anew after them"
+    );
     Some((at, producers))
 }
 

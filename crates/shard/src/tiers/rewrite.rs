@@ -22,7 +22,6 @@ use tier::rewrite::{Draft, Limits};
 use tier::{Part, TierError};
 use types::{Mono, Offset, TopicPartition, sometimes};
 
-use super::LOGGER;
 use super::replica::Backlog;
 use super::schedule::{Scheduler, survey};
 use super::upload::{Failure, Uploader};
@@ -101,8 +100,12 @@ impl<E: Env> Rewriter<'_, E> {
             Err(Failure::Lasting(why)) if backlog.head_in(&image)?.start == head.start => {
                 let (id, now) = (backlog.partition, self.uploader.env.clock().mono());
                 let topic = image.topic_by_id(id.topic_id).map(|it| &*it.name);
-                tracing::warn!(target: LOGGER, event = "compaction_failed", topic, partition = id.partition.0,
-                    "the records in the bucket cannot be compacted or merged: {why}");
+                tracing::warn!(
+                    event = "compaction_failed",
+                    topic,
+                    partition = id.partition.0,
+                    "the records in the bucket cannot be compacted or merged: {why}"
+                );
                 Some(Rest::Until(now.after_ms(REST_MS)))
             }
             _ => None,
@@ -198,8 +201,12 @@ impl<E: Env> Rewriter<'_, E> {
         sometimes!(Uncommon: "the chunks of a partition are compacted");
         let image = self.image();
         let topic = image.topic_by_id(id.topic_id).map(|it| &*it.name);
-        tracing::info!(target: LOGGER, topic, partition = id.partition.0, upto = mapped.0,
-            "compacted the records in the bucket");
+        tracing::info!(
+            topic,
+            partition = id.partition.0,
+            upto = mapped.0,
+            "compacted the records in the bucket"
+        );
         Ok(())
     }
 

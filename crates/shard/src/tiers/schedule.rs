@@ -21,7 +21,7 @@ use super::progress::{Job, Progress, RepairOrder, Replacement};
 use super::repair::{Repair, Unreadable};
 use super::replica::Backlog;
 use super::upload::{Failure, Uploader};
-use super::{LOGGER, Tiers, UploadStatus};
+use super::{Tiers, UploadStatus};
 use crate::ShardMessage;
 
 const SURVEY_MS: i64 = 1_000;
@@ -110,8 +110,12 @@ impl Scheduler {
         {
             let image = uploader.shards.replication.image();
             let topic = image.topic_by_id(id.topic_id).map(|it| &*it.name);
-            tracing::error!(target: LOGGER, event = "upload_stuck", topic, partition = id.partition.0,
-                "a partition cannot upload its records, so they stay on the disks: {why}");
+            tracing::error!(
+                event = "upload_stuck",
+                topic,
+                partition = id.partition.0,
+                "a partition cannot upload its records, so they stay on the disks: {why}"
+            );
         }
     }
 

@@ -347,7 +347,7 @@ pub(crate) async fn remove_all<D: Disk>(disk: &D, dir: &Path) -> Result<(), Stor
     match disk.remove_dir(dir).await {
         // NFS and FUSE keep a deleted file under another name while it is open.
         Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty => {
-            tracing::warn!(target: "ottla_storage::dir", event = "leftover_log",
+            tracing::warn!(event = "leftover_log",
                 dir = %dir.display(), %error,
                 "the directory of a deleted log stays, because it has a folder or a file that is still open");
             Ok(())

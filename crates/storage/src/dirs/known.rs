@@ -183,7 +183,7 @@ impl<D: Disk> Logs<D> {
         if let Err(error) = self.store_known().await
             && self.known().is_unprepared()
         {
-            tracing::warn!(target: "ottla_storage::known", event = "metadata_write_failed",
+            tracing::warn!(event = "metadata_write_failed",
                 dir = %self.known_folder().display(), %error,
                 "the node cannot begin the list of its logs, and takes no replicas until it can");
         }

@@ -269,7 +269,7 @@ impl<D: Disk> Logs<D> {
                 // The log may be too damaged to take its records from the journal.
                 Err(_) => set_aside(&self.disk, path, topic_id).await?,
             };
-            tracing::warn!(target: "ottla_storage::logs", event = "leftover_log",
+            tracing::warn!(event = "leftover_log",
                 from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
         }
@@ -363,7 +363,7 @@ impl<D: Disk> Logs<D> {
             });
         }
         let to = set_aside(&self.disk, dir.path(), Some(found)).await?;
-        tracing::warn!(target: "ottla_storage::logs", event = "leftover_log",
+        tracing::warn!(event = "leftover_log",
             from = %dir.path().display(), to = %to.display(), topic_id = %found,
             "a topic of this name that was deleted has left its log: set aside");
         Ok(())

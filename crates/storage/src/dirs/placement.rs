@@ -324,7 +324,7 @@ impl<D: Disk> Logs<D> {
             let to = self
                 .set_aside(&path(other), Some(identity.topic_id))
                 .await?;
-            tracing::warn!(target: "ottla_storage::placement", event = "leftover_log",
+            tracing::warn!(event = "leftover_log",
                 used = %path(home).display(), renamed = %to.display(),
                 "a log has a second copy, which is not used: after an unclean election it can have records that the \
                  other lacks, so look at it with `ottla log dump` before you delete it");

@@ -179,7 +179,7 @@ impl<D: Disk> Relocation<D> {
     /// Deletes the copy, before a successful [`Relocation::switch`]. The log stays where it was.
     pub async fn cancel(self) {
         if let Err(error) = remove_all(&self.logs.disk, &self.copy).await {
-            tracing::warn!(target: "ottla_storage::relocation", event = "leftover_log",
+            tracing::warn!(event = "leftover_log",
                 %error, "cannot delete the unfinished copy of a log");
         }
     }

@@ -30,7 +30,6 @@ use crate::format::files;
 use crate::write::failure::is_full;
 
 pub const FILE: &str = "disk-reserve";
-const LOGGER: &str = "ottla_storage::reserve";
 /// Older programs kept a part of the reserve in this file.
 const OLD_FILE: &str = "start-reserve";
 /// After so many failed writes, space that shows as free does not count.
@@ -92,7 +91,7 @@ impl<D: Disk> Reserve<D> {
             },
         };
         if let Err(error) = reserve.start().await {
-            tracing::warn!(target: LOGGER, event = "disk_reserve_failed",
+            tracing::warn!(event = "disk_reserve_failed",
                 path = %reserve.path().display(), %error, "cannot reserve disk space: trying again");
         }
         reserve
@@ -156,7 +155,7 @@ impl<D: Disk> Reserve<D> {
     /// An error here must not keep the bytes of the reserve from the node.
     async fn look_at_inodes(&mut self, ran_out: bool) -> bool {
         self.inodes.look(ran_out).await.unwrap_or_else(|error| {
-            tracing::debug!(target: LOGGER, dir = %self.dir.display(), %error, "cannot reserve inodes");
+            tracing::debug!(dir = %self.dir.display(), %error, "cannot reserve inodes");
             false
         })
     }

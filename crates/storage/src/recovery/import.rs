@@ -136,8 +136,7 @@ impl<D: Disk> Log<D> {
         self.start = LogStart::new(Offset(start));
         self.move_start(log_start);
         if !listing.segments.is_empty() {
-            tracing::info!(target: "ottla_storage::import",
-                dir = %self.dir().display(), segments = listing.segments.len(),
+            tracing::info!(dir = %self.dir().display(), segments = listing.segments.len(),
                 log_start = log_start.0, "took a log over that has no state");
         }
         self.finish_recovery(last_claim, claims, &state.epochs)

@@ -255,7 +255,7 @@ impl<D: Disk> Log<D> {
             alarms,
         };
         for alarm in &recovered.alarms {
-            tracing::error!(target: "ottla_storage::recovery", event = "log_damaged",
+            tracing::error!(event = "log_damaged",
                 dir = %log.dir().display(), "{alarm}");
         }
         Ok((log, recovered))

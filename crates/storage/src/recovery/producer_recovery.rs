@@ -56,7 +56,7 @@ impl<D: Disk> Log<D> {
             let path = self.dir.segment_file(row.base, names::LOG);
             for mut range in self.replay(&row, from, &mut state).await? {
                 if from < range.to && range.to <= self.start.offset().end_before() {
-                    tracing::error!(target: "ottla_storage::producer_recovery", event = "log_damaged",
+                    tracing::error!(event = "log_damaged",
                         path = %path.display(), "deleted batches are damaged, so a late retry of one \
                         can be appended again: check the disk");
                 }

@@ -362,7 +362,7 @@ pub(crate) async fn write_index_files<D: Disk>(
     let path = dir.segment_file(base, names::INDEX);
     match write_tags_last(dir, base, chain, index).await {
         Err(error) if is_full(&error) => {
-            tracing::warn!(target: "ottla_storage::closed_segments", event = "disk_full",
+            tracing::warn!(event = "disk_full",
                 path = %path.display(), %error, "no room for an index: made again when it is needed");
             Ok(())
         }

@@ -244,7 +244,7 @@ impl<D: Disk> LocalSource<D> {
         let open = open.map_err(|error| self.io(&error))?;
         let file = self.open().await?;
         self.check_not_replaced()?;
-        tracing::warn!(target: "ottla_storage::read", event = "index_damaged",
+        tracing::warn!(event = "index_damaged",
             dir = %self.dir.path().display(),
             segment = self.layout.row.base, "an index cannot be used, so its whole segment is read");
         let mut source =

@@ -273,7 +273,7 @@ impl<D: Disk> Log<D> {
     }
 
     pub(crate) fn go_offline(&mut self, failure: &Failure) -> JobError {
-        tracing::error!(target: "ottla_storage::jobs", event = "replica_offline",
+        tracing::error!(event = "replica_offline",
             dir = %self.dir.path().display(), what = failure.what, error = %failure.error,
             "the disk failed: log offline");
         self.health = Health::Offline;
@@ -286,7 +286,7 @@ impl<D: Disk> Log<D> {
     /// The disk is full. Refuses appends until there is space, and rolls back appends that are not
     /// written.
     pub(crate) fn handle_shortage(&mut self, failure: &Failure) -> Option<NextOffset> {
-        tracing::warn!(target: "ottla_storage::jobs", event = "appends_refused",
+        tracing::warn!(event = "appends_refused",
             dir = %self.dir.path().display(), error = %failure.error,
             "{}: appends are refused", failure.shortage());
         if self.health != Health::Offline {

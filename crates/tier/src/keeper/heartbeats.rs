@@ -32,8 +32,6 @@ use crate::TierError;
 use crate::format::snapshot;
 use crate::key::{self, HeartbeatKey, Key, SnapshotKey};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 /// How often a node looks whether it has become the active controller, and repeats a round that has failed.
 const CHECK_MS: i64 = 1_000;
 
@@ -69,7 +67,7 @@ impl<E: Env> Keeper<E> {
                     if let Stop::Failed(error) = stop
                         && warning.rings(self.env.clock().mono())
                     {
-                        tracing::warn!(target: LOGGER, event = "bucket_failed", %error,
+                        tracing::warn!(event = "bucket_failed", %error,
                             "the metadata cannot be uploaded: trying again");
                     }
                     pause(&self.env, interval_ms.min(CHECK_MS)).await;
@@ -77,16 +75,23 @@ impl<E: Env> Keeper<E> {
             }
             if self.bucket.meter.readings().has_heir && heir_warning.rings(self.env.clock().mono())
             {
-                tracing::warn!(target: LOGGER, event = "bucket_has_heir",
+                tracing::warn!(
+                    event = "bucket_has_heir",
                     "a cluster that was restored from this one reads its objects, so those of deleted records stay in \
-                     the bucket: stop one of the two clusters");
+                     the bucket: stop one of the two clusters"
+                );
             }
             let mut doubts = self.image().unwrap_or(image).custody().doubts;
             doubts.retain(|_, it| *it != Doubt::Claimed);
             if !doubts.is_empty() && reminder.rings(self.env.clock().mono()) {
                 for (space, doubt) in doubts {
-                    tracing::error!(target: LOGGER, event = "bucket_in_doubt",
-                        "the folder {} {}: {}", key::folder_of(space), doubt.what(), doubt.next());
+                    tracing::error!(
+                        event = "bucket_in_doubt",
+                        "the folder {} {}: {}",
+                        key::folder_of(space),
+                        doubt.what(),
+                        doubt.next()
+                    );
                 }
             }
         }
@@ -166,7 +171,7 @@ impl<E: Env> Keeper<E> {
             _ => {}
         }
         if let Err(error) = heir {
-            tracing::debug!(target: LOGGER, %error, "an earlier space takes no heartbeat");
+            tracing::debug!(%error, "an earlier space takes no heartbeat");
         }
         Ok(())
     }
@@ -264,7 +269,7 @@ impl<E: Env> Keeper<E> {
             };
             self.leave(image, marker).await?;
             sometimes!(Rare: "a cluster adopts an earlier space");
-            tracing::info!(target: LOGGER, "adopted the folder {}", key::folder_of(look.space));
+            tracing::info!("adopted the folder {}", key::folder_of(look.space));
         }
         Ok(())
     }
@@ -290,7 +295,10 @@ impl<E: Env> Keeper<E> {
         let (from, to) = (Some(Doubt::Claimed), None);
         self.note(Note::Doubt { space, from, to }).await?;
         sometimes!(Rare: "a claim ends a doubt");
-        tracing::info!(target: LOGGER, "no other cluster uses the folder {}: sweeps go on", key::folder_of(space));
+        tracing::info!(
+            "no other cluster uses the folder {}: sweeps go on",
+            key::folder_of(space)
+        );
         Ok(())
     }
 }

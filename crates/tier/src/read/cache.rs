@@ -24,8 +24,6 @@ use crate::format::{Block, Footer, Manifest, Page};
 use crate::key::{Kind, ObjectKey};
 use crate::{Bucket, Part, TierError};
 
-const LOGGER: &str = "ottla_broker::objects";
-
 const DOWNLOADS_MAX: usize = 64;
 /// Indexes get an eighth of the memory for blocks on top, and at least this much.
 const INDEX_BYTES_MIN: usize = 4 << 20;
@@ -355,7 +353,7 @@ impl Cache {
         };
         if !self.report(part, &error) {
             if self.lock().warning.rings((self.now)()) {
-                tracing::warn!(target: LOGGER, event = "bucket_failed", %error,
+                tracing::warn!(event = "bucket_failed", %error,
                     "a read from the bucket has failed, so consumers of old records wait: trying again");
             }
             pause(env, RETRY_MS).await;
@@ -374,7 +372,7 @@ impl Cache {
         };
         let (meter, mut state) = (&self.bucket.meter, self.lock());
         if !meter.readings().broken.contains_key(key) || state.warning.rings((self.now)()) {
-            tracing::error!(target: LOGGER, event = "object_broken", %error,
+            tracing::error!(event = "object_broken", %error,
                 "records in the bucket cannot be read: bring the object back, or run `ottla objects skip`");
         }
         meter.note_broken(key, why);

@@ -72,9 +72,6 @@ const JOINERS: &[&str] = &[
     "Shard",
 ];
 
-/// Operators set the log levels of this code as `ottla_broker`, so its events need a target.
-const LOGS_AS_BROKER: &[&str] = &["crates/quorum/src", "crates/shard/src"];
-
 pub(super) fn check_dependencies(package: &Package) -> Vec<String> {
     let used = package.dependencies.iter().filter(|it| it.kind.is_none());
     used.filter_map(|it| {
@@ -104,7 +101,7 @@ fn judge(from: &str, to: &str) -> Option<String> {
 pub(super) fn check_sources(root: &Path) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     let folders = WORDS.iter().map(|(folder, ..)| folder);
-    for folder in folders.chain(LOGS_AS_BROKER) {
+    for folder in folders.chain(&[SHARD]) {
         files(&root.join(folder), &mut |path| {
             let name = path.strip_prefix(root).unwrap_or(path);
             problems.extend(check_file(name, &std::fs::read_to_string(path)?));
@@ -125,16 +122,6 @@ fn check_file(path: &Path, text: &str) -> Vec<String> {
         for (line, word) in upward_uses(inside, text) {
             let advice = "take the PartitionState, and return what should happen";
             problems.push(format!("{name}:{line}: `{word}`: {advice}"));
-        }
-    }
-    if LOGS_AS_BROKER.iter().any(|it| path.starts_with(it)) {
-        for level in ["error", "warn", "info", "debug", "trace"] {
-            for (at, call) in text.match_indices(&format!("tracing::{level}!(")) {
-                if !text[at + call.len()..].trim_start().starts_with("target:") {
-                    let line = text[..=at].lines().count();
-                    problems.push(format!("{name}:{line}: the event needs `target: LOGGER`"));
-                }
-            }
         }
     }
     problems
@@ -218,14 +205,5 @@ mod tests {
         assert_eq!(lines("replicate/leading.rs"), [4, 5]);
         assert_eq!(lines("tiers/replica.rs"), [3, 4, 5]);
         assert_eq!(lines("task/mod.rs"), [0; 0]);
-    }
-
-    #[test]
-    fn an_event_of_a_shard_needs_a_target() {
-        let text = "tracing::warn!(\n    target: LOGGER, x);\ntracing::info!(x);\n";
-        assert_eq!(
-            check_file(Path::new("crates/shard/src/lib.rs"), text),
-            ["crates/shard/src/lib.rs:3: the event needs `target: LOGGER`"]
-        );
     }
 }

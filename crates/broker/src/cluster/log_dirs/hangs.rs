@@ -24,8 +24,6 @@ use types::sometimes;
 use super::{LogDirs, probes};
 use crate::cluster::ClusterView;
 
-const LOGGER: &str = "ottla_broker::log_dirs::hangs";
-
 /// A disk hangs after so many looks without progress, which take `broker.session.timeout.ms`.
 /// A pause of the whole process counts as one.
 const LOOKS: i64 = 8;
@@ -75,10 +73,10 @@ fn mark(watched: &DataDir, hangs: bool, limit_ms: i64) {
     let (dir, hung) = (watched.path.display(), watched.hangs());
     watched.set_hangs(hangs);
     if hangs && !hung {
-        tracing::error!(target: LOGGER, event = "disk_hangs", %dir,
+        tracing::error!(event = "disk_hangs", %dir,
             "a disk has synced no records for {limit_ms} ms, so other replicas take over where they can: check the disk");
     } else if hung && !hangs {
-        tracing::info!(target: LOGGER, event = "disk_responds", %dir, "the disk works again");
+        tracing::info!(event = "disk_responds", %dir, "the disk works again");
     }
 }
 

@@ -5,7 +5,7 @@ use flow::wait::pause;
 use storage::dirs::dir::LogDir;
 use storage::write::journal::{OwnDisk, Owner};
 
-use super::{DataDir, LOGGER};
+use super::DataDir;
 use crate::cluster::fresh_id;
 use crate::config::BrokerConfig;
 
@@ -29,7 +29,7 @@ pub(super) async fn attach<E: Env>(
     };
     let late = pause(env, PATIENCE_MS);
     if OwnDisk::attach(env.disk(), &path, owner, dirs, late).await && !first.is_new() {
-        tracing::info!(target: LOGGER, event = "journal_dir_formatted", dir = %path.display(),
+        tracing::info!(event = "journal_dir_formatted", dir = %path.display(),
             "the directory of ottla.disk.journal.dir is new to this node, and is formatted");
     }
 }

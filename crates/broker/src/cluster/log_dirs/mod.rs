@@ -30,8 +30,6 @@ use crate::config::BrokerConfig;
 
 pub(crate) use storage::dirs::placement::DataDir;
 
-const LOGGER: &str = "ottla_broker::log_dirs";
-
 const PROBE_INTERVAL_MS: i64 = 1_000;
 
 /// What the tasks that watch the log directories use.
@@ -99,13 +97,13 @@ pub(crate) async fn watch<E: Env>(log_dirs: Arc<LogDirs<E>>, index: usize) {
 }
 
 fn report_failure(error: &StorageError) {
-    tracing::error!(target: LOGGER, event = "log_dir_failed",
+    tracing::error!(event = "log_dir_failed",
         %error, "a log directory has failed, and its replicas are offline: repair or \
         replace the disk, then restart the node");
 }
 
 fn report_absence(config: &BrokerConfig, cluster_id: ClusterId, path: &Path, reason: &str) {
-    tracing::error!(target: LOGGER, event = "log_dir_absent", dir = %path.display(),
+    tracing::error!(event = "log_dir_absent", dir = %path.display(),
         "a log directory of this node {reason}, so nothing is written there, and its replicas are copied from other \
          nodes, if they have them: mount its disk, and restart the node; if the disk is lost, mount an empty one, run \
          `{}` as the node's user, restart the node, and give up the partitions that stay offline with \

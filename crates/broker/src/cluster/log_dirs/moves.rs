@@ -19,8 +19,6 @@ use types::{TopicPartition, sometimes};
 use super::LogDirs;
 use super::assignments::hosted;
 
-const LOGGER: &str = "ottla_broker::log_dirs::moves";
-
 /// How often to ask a shard to close a log. It ignores this while it is opening the log.
 const CLOSE_INTERVAL_MS: i64 = 1_000;
 /// How long a move waits until the controller knows the old directory.
@@ -126,11 +124,11 @@ async fn carry_out<E: Env>(
             .display();
         match move_log(log_dirs, identity, &target).await {
             Ok(()) => {
-                tracing::info!(target: LOGGER, log, %dir, "a replica is in the requested directory")
+                tracing::info!(log, %dir, "a replica is in the requested directory")
             }
             Err(MoveError::Replaced) => {}
             Err(error) => {
-                tracing::error!(target: LOGGER, event = "replica_move_failed", log, %dir, %error,
+                tracing::error!(event = "replica_move_failed", log, %dir, %error,
                 "moving a replica has failed: check where it is, and request the move again")
             }
         }

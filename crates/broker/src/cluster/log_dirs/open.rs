@@ -9,7 +9,7 @@ use storage::dirs::dir::LogDir;
 use types::{ClusterId, Uuid};
 
 use super::roster::{Content, Roster};
-use super::{DataDir, LOGGER, format_command, report_absence, report_failure};
+use super::{DataDir, format_command, report_absence, report_failure};
 use crate::cluster::fresh_id;
 use crate::config::BrokerConfig;
 
@@ -92,7 +92,7 @@ pub(super) async fn all_dirs<E: Env>(
         if matches!(found, Ok(None)) && expected.is_none() {
             found = open(path).await.map(|it| Some(it.directory_id()));
             if found.is_ok() && !first.is_new() {
-                tracing::info!(target: LOGGER, event = "log_dir_formatted", dir = %path.display(),
+                tracing::info!(event = "log_dir_formatted", dir = %path.display(),
                     "a new log directory is formatted");
             }
         }

@@ -17,8 +17,6 @@ use tokio::sync::Notify;
 
 use crate::cluster::ClusterView;
 
-const LOGGER: &str = "ottla_broker::log_dirs::probes";
-
 const FILE: &str = "disk-probe";
 const INTERVAL_MS: i64 = 10_000;
 const REPEAT_MS: i64 = 1_000;
@@ -57,7 +55,7 @@ pub(super) async fn run<E: Env>(
         dir.pulse.set_probed(found);
         let path = dir.path.display();
         match result {
-            Ok(()) if found == Probed::Slow => tracing::warn!(target: LOGGER, event = "disk_slow",
+            Ok(()) if found == Probed::Slow => tracing::warn!(event = "disk_slow",
                 dir = %path, sync_ms = took.as_millis() as u64,
                 "the disk is slow, and each write with acks=all waits for it: take load from it, or replace it"),
             Err(error) if found != Probed::Sound && index > 0 => {
@@ -65,12 +63,12 @@ pub(super) async fn run<E: Env>(
                 dir.set_offline();
             }
             Err(error) if found != Probed::Sound => {
-                tracing::error!(target: LOGGER, event = "disk_fails", dir = %path, %error,
+                tracing::error!(event = "disk_fails", dir = %path, %error,
                     "the disk with the metadata log cannot be written: repair or replace it, then restart the node");
                 cluster.withdrawal.is_due.notify_one();
             }
             _ => {
-                tracing::info!(target: LOGGER, event = "disk_responds", dir = %path, "the disk works again")
+                tracing::info!(event = "disk_responds", dir = %path, "the disk works again")
             }
         }
     }

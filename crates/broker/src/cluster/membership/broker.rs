@@ -20,8 +20,6 @@ use super::clean_stop;
 use crate::cluster::ClusterView;
 use crate::cluster::log_dirs::hangs::must_make_way;
 
-const LOGGER: &str = "ottla_broker::membership::broker";
-
 const RETRY_MS: i64 = 100;
 /// How often a broker with ends in doubt looks at all partitions.
 const COMPARED_MS: i64 = 1_000;
@@ -199,7 +197,6 @@ impl<E: Env> Lifecycle<E> {
             .and_then(|it| it.endpoints.first());
         let address = endpoint.map(|it| format!("{}:{}", it.host, it.port));
         tracing::warn!(
-            target: LOGGER,
             event = "duplicate_node_id",
             address,
             "another process has this node.id: if it goes on running, this node gives up within \

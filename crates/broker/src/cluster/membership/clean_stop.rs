@@ -10,8 +10,6 @@ use env::Disk;
 use serde::{Deserialize, Serialize};
 use storage::format::files;
 
-const LOGGER: &str = "ottla_broker::membership::clean_stop";
-
 const NAME: &str = ".kafka_cleanshutdown";
 
 #[derive(Serialize, Deserialize)]
@@ -33,7 +31,7 @@ pub(crate) async fn store(disk: &impl Disk, log_dir: &Path, broker_epoch: i64) {
     })
     .expect("numbers always print");
     if let Err(error) = files::replace_durably(disk, &log_dir.join(NAME), text.into()).await {
-        tracing::warn!(target: LOGGER, event = "unclean_stop",
+        tracing::warn!(event = "unclean_stop",
             %error, "the clean stop could not be noted: the controller will take it for a crash");
     }
 }

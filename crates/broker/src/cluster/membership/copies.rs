@@ -15,8 +15,6 @@ use types::ClusterId;
 
 use crate::config::{BrokerConfig, Roles};
 
-const LOGGER: &str = "ottla_broker::membership::copies";
-
 /// An empty file in the log directory. A supervisor would otherwise start the copy as soon as the
 /// original stops.
 const MARK: &str = "copy-of-running-node";
@@ -80,6 +78,6 @@ async fn create(disk: &impl Disk, log_dir: &Path, mark: &Path) {
         disk.sync_dir(log_dir).await
     };
     if let Err(error) = marking.await {
-        tracing::warn!(target: LOGGER, event = "metadata_write_failed", %error, "cannot create the file {MARK}");
+        tracing::warn!(event = "metadata_write_failed", %error, "cannot create the file {MARK}");
     }
 }

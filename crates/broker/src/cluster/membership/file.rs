@@ -9,8 +9,6 @@ use types::BrokerId;
 
 use crate::cluster::ClusterView;
 
-const LOGGER: &str = "ottla_broker::membership::file";
-
 /// How long a start waits for its file to take effect. Each broker must send a heartbeat in this time.
 const SETTLE_MS: i64 = 5_000;
 
@@ -27,7 +25,7 @@ pub(crate) async fn announce<E: Env>(cluster: &ClusterView<E>) {
     let settled = images.wait_for(|image| is_settled(image));
     within(&cluster.env, SETTLE_MS, settled).await;
     for Conflict { key, what, next } in conflicts(cluster) {
-        tracing::warn!(target: LOGGER, event = "config_overruled", key, "{what}; next: {next}");
+        tracing::warn!(event = "config_overruled", key, "{what}; next: {next}");
     }
 }
 

@@ -16,8 +16,6 @@ use types::{BrokerId, ClusterId};
 use crate::api::describe_cluster::CONTROLLERS;
 use crate::config::BrokerConfig;
 
-const LOGGER: &str = "ottla_broker::membership::join";
-
 const TIMEOUT_MS: i64 = 2_000;
 pub(super) const RETRY_MS: i64 = 250;
 pub(super) const ROUNDS_PER_WARNING: u64 = 40;
@@ -57,7 +55,6 @@ pub(crate) async fn cluster_id<E: Env>(
                 Err(reason) if round % ROUNDS_PER_WARNING == 0 => {
                     let (host, port) = address;
                     tracing::warn!(
-                        target: LOGGER,
                         event = "controller_unreachable",
                         host,
                         port,
@@ -70,7 +67,10 @@ pub(crate) async fn cluster_id<E: Env>(
         }
         round += 1;
         if round % ROUNDS_PER_WARNING == 0 && is_dynamic(config) {
-            tracing::warn!(target: LOGGER, event = "node_not_ready", "this node is not ready yet: {NO_QUORUM}");
+            tracing::warn!(
+                event = "node_not_ready",
+                "this node is not ready yet: {NO_QUORUM}"
+            );
         }
         pause(env, RETRY_MS).await;
     }

@@ -14,8 +14,6 @@ use storage::format::files;
 use crate::cluster::ClusterView;
 use crate::config::address;
 
-const LOGGER: &str = "ottla_broker::membership::peers_mark";
-
 /// Refuses to found a cluster if the mark exists. It must run before the directory is formatted.
 pub(crate) async fn check(
     disk: &impl Disk,
@@ -68,7 +66,7 @@ pub(crate) async fn keep<E: Env>(cluster: Arc<ClusterView<E>>, mark: PathBuf) {
         let wanted = (has_brokers || !others.is_empty()).then(|| addresses.join(",") + "\n");
         if wanted != stored {
             if let Err(error) = store(disk, &mark, wanted.clone()).await {
-                tracing::warn!(target: LOGGER, event = "metadata_write_failed", %error,
+                tracing::warn!(event = "metadata_write_failed", %error,
                     "cannot update {}, so this node would found a new cluster on an empty disk: start it with \
                      --join, or set XDG_STATE_HOME to a directory that it may write", mark.display());
             }

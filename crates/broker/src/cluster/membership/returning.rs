@@ -26,8 +26,6 @@ use crate::cluster::forward::{describe_request, envelope, partition_of};
 use crate::config::{BrokerConfig, Roles};
 use crate::guard::Identity;
 
-const LOGGER: &str = "ottla_broker::membership::returning";
-
 /// Waits for an active controller. It must run before the broker fetches metadata.
 pub(crate) async fn check_quorum<E: Env>(
     env: &E,
@@ -106,7 +104,6 @@ impl<E: Env> Returning<'_, E> {
                 // An election takes a few rounds.
                 Err(reason) if round % ROUNDS_PER_WARNING == 4 => {
                     tracing::warn!(
-                        target: LOGGER,
                         event = "controller_unreachable",
                         address,
                         reason,

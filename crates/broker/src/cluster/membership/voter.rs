@@ -27,8 +27,6 @@ use crate::cluster::ClusterView;
 use crate::cluster::forward::{ToController, describe_request, partition_of};
 use crate::config::Roles;
 
-const LOGGER: &str = "ottla_broker::membership::voter";
-
 const RETRY_MS: i64 = 200;
 /// The time for a new address or registration to reach this node's own log.
 const UPDATE_MS: i64 = 1_000;
@@ -62,7 +60,7 @@ impl<E: Env> Applicant<E> {
             if signs_of_life == SIGNS_OF_LIFE_MAX {
                 return Err(QuorumError::IdTaken(self.me.id));
             }
-            tracing::debug!(target: LOGGER, %error, "this node is not a voter yet");
+            tracing::debug!(%error, "this node is not a voter yet");
             pause(&cluster.env, RETRY_MS).await;
         }
         try_join3(
@@ -167,7 +165,7 @@ impl<E: Env> Applicant<E> {
         };
         self.change(&request, |response| response.error_code)
             .await?;
-        tracing::info!(target: LOGGER, "this node is a voter of the quorum now");
+        tracing::info!("this node is a voter of the quorum now");
         Ok(())
     }
 
@@ -176,7 +174,6 @@ impl<E: Env> Applicant<E> {
         let voters = &self.cluster.controller.quorum.status.borrow().voters;
         if voters.contains(self.me) && voters.iter().count() == 2 {
             tracing::warn!(
-                target: LOGGER,
                 event = "two_voters",
                 "the quorum has two voters and needs both: add a third, or run `ottla cluster remove` before this node leaves"
             );

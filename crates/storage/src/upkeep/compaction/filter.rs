@@ -267,7 +267,7 @@ impl Filter {
         });
         kept.inspect_err(|error| {
             let offset = batch.header().base_offset.0;
-            tracing::warn!(target: "ottla_storage::compaction::filter", event = "compaction_failed",
+            tracing::warn!(event = "compaction_failed",
                 offset, %error, "a batch cannot be unpacked: it stays as it is");
         })
         .ok()

@@ -241,7 +241,7 @@ impl Journal {
             Err(_) => Ok(Reading::nothing(Cause::Unreadable)),
             Ok(reading) => {
                 if reading.end == End::Torn && reading.cause.is_none() {
-                    tracing::info!(target: "ottla_storage::journal", file = %path.display(),
+                    tracing::info!(file = %path.display(),
                     "the last write to the journal was interrupted before any acknowledgement, and is dropped")
                 }
                 Ok(reading)

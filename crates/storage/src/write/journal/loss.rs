@@ -237,18 +237,27 @@ impl Journal {
         for loss in &verdict.new {
             match loss.cause {
                 Cause::InDoubt => {
-                    tracing::error!(target: "ottla_storage::journal", event = "journal_in_doubt",
-                        "{loss}; in a cluster, the replicas compare their logs")
+                    tracing::error!(
+                        event = "journal_in_doubt",
+                        "{loss}; in a cluster, the replicas compare their logs"
+                    )
                 }
-                _ => tracing::error!(target: "ottla_storage::journal", event = "journal_damaged",
-                    "{}; the logs get all records that are intact", loss.describe()),
+                _ => tracing::error!(
+                    event = "journal_damaged",
+                    "{}; the logs get all records that are intact",
+                    loss.describe()
+                ),
             }
         }
         if !verdict.held.is_empty() {
-            tracing::error!(target: "ottla_storage::journal", event = "journal_holds_logs",
-                count = verdict.held.len(), logs = some(&verdict.held),
+            tracing::error!(
+                event = "journal_holds_logs",
+                count = verdict.held.len(),
+                logs = some(&verdict.held),
                 "logs may lack their newest records and stay closed, because {}; {}",
-                verdict.cause, self.advice());
+                verdict.cause,
+                self.advice()
+            );
         }
     }
 }

@@ -344,7 +344,7 @@ impl Journal {
                 }
                 Err(failure) if failure.fence => {
                     let cause = format!("{} has failed: {}", failure.what, failure.error);
-                    tracing::error!(target: "ottla_storage::journal", event = "journal_blocked",
+                    tracing::error!(event = "journal_blocked",
                         dir = %self.dir().display(), ?partition, cause,
                         "a log cannot take its records from the journal: repair the disk, then restart the node");
                     unsettled.failed = Some(cause);

@@ -78,8 +78,11 @@ impl OwnDisk {
             },
         };
         if let Err(Fault { cause, next, .. }) = &opened {
-            tracing::error!(target: "ottla_storage::journal", event = "journal_dir_unusable", cause,
-                "the node runs without a journal, so small batches are slow: {next}");
+            tracing::error!(
+                event = "journal_dir_unusable",
+                cause,
+                "the node runs without a journal, so small batches are slow: {next}"
+            );
         }
         for dir in dirs {
             dir.journal_dir = dir.id.map(|id| OwnDisk {

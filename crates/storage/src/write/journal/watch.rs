@@ -171,11 +171,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         match why {
             _ if !is_new => {}
             Bypass::Failing(error) => {
-                tracing::warn!(target: "ottla_storage::journal::writer", event = "journal_paused", %dir, error,
+                tracing::warn!(event = "journal_paused", %dir, error,
                     "cannot use the journal: logs sync their own files for now, which is slower")
             }
             Bypass::Slow => {
-                tracing::warn!(target: "ottla_storage::journal::writer", event = "journal_slow", %dir,
+                tracing::warn!(event = "journal_slow", %dir,
                     "the journal's disk is much slower than that of the logs: they sync their own files until it recovers")
             }
         }
@@ -199,7 +199,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             }
             Ok(_) => {
                 self.journal.lock().bypass = None;
-                tracing::info!(target: "ottla_storage::journal::writer", dir = %self.journal.dir().display(),
+                tracing::info!(dir = %self.journal.dir().display(),
                     "the logs use the journal again");
             }
             Err(error) if is_starved(&error) => {}
