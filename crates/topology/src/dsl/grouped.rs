@@ -1,5 +1,7 @@
 //! Aggregates without windows, of streams and of regrouped tables.
 
+use std::borrow::Cow;
+
 use client::typed::Long;
 
 use super::stream::Stream;
@@ -104,29 +106,38 @@ impl<K: Data, V: Data> Stream<K, V> {
     }
 }
 
-/// Adds a value to the aggregate of its key, which is `None` for the first value.
-pub(super) trait Fold<K, V, A>: Fn(&K, V, Option<A>) -> A + Send + Sync + 'static {}
-
-impl<K, V, A, F: Fn(&K, V, Option<A>) -> A + Send + Sync + 'static> Fold<K, V, A> for F {}
-
-pub(super) fn counting<K, V>() -> impl Fold<K, V, i64> {
-    |_: &K, _: V, count: Option<i64>| count.unwrap_or(0) + 1
+/// Adds a value to the aggregate of its key, which is `None` for the first value. A count does not clone
+/// the value of a record that is in several windows.
+pub(super) trait Fold<K, V: Data, A>:
+    Fn(&K, Cow<'_, V>, Option<A>) -> A + Send + Sync + 'static
+{
 }
 
-pub(super) fn reducing<K, V>(
+impl<K, V: Data, A, F: Fn(&K, Cow<'_, V>, Option<A>) -> A + Send + Sync + 'static> Fold<K, V, A>
+    for F
+{
+}
+
+pub(super) fn counting<K, V: Data>() -> impl Fold<K, V, i64> {
+    |_: &K, _: Cow<'_, V>, count: Option<i64>| count.unwrap_or(0) + 1
+}
+
+pub(super) fn reducing<K, V: Data>(
     reduce: impl Fn(V, V) -> V + Send + Sync + 'static,
 ) -> impl Fold<K, V, V> {
-    move |_: &K, value: V, sum: Option<V>| match sum {
-        Some(sum) => reduce(sum, value),
-        None => value,
+    move |_: &K, value: Cow<'_, V>, sum: Option<V>| match sum {
+        Some(sum) => reduce(sum, value.into_owned()),
+        None => value.into_owned(),
     }
 }
 
-pub(super) fn aggregating<K, V, A>(
+pub(super) fn aggregating<K, V: Data, A>(
     initial: impl Fn() -> A + Send + Sync + 'static,
     add: impl Fn(&K, V, A) -> A + Send + Sync + 'static,
 ) -> impl Fold<K, V, A> {
-    move |key: &K, value: V, sum: Option<A>| add(key, value, sum.unwrap_or_else(&initial))
+    move |key: &K, value: Cow<'_, V>, sum: Option<A>| {
+        add(key, value.into_owned(), sum.unwrap_or_else(&initial))
+    }
 }
 
 impl<K: Data, V: Data> Grouped<K, V> {
@@ -198,7 +209,7 @@ impl<K: Data, V: Data> Grouped<K, V> {
         let store = Store::new(name, self.keys.clone(), values);
         let (table, writer) = Table::of_store(self.aggregate_place(kind, name), store);
         self.port.attach(&table.place, move |cx, key, value| {
-            writer.update(cx, key, |key, sum| Some(fold(key, value, sum)))
+            writer.update(cx, key, |key, sum| Some(fold(key, Cow::Owned(value), sum)))
         });
         table
     }
@@ -414,7 +425,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                     sum = sum.map(|sum| subtract(key, old, sum));
                 }
                 match update.new {
-                    Some(new) => Some(add(key, new, sum)),
+                    Some(new) => Some(add(key, Cow::Owned(new), sum)),
                     None => sum,
                 }
             })

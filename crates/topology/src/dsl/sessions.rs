@@ -3,6 +3,7 @@
 //! The close time is the operator's time minus the gap and the grace. A session is closed when
 //! its end is not after the close time. It then merges with no other.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,7 +105,7 @@ impl<K: Data, V: Data> SessionGrouped<K, V> {
     /// assert_eq!(run(t, "a=x@0 a=x@900 a=x@5000"), "a[0-900]=2");
     /// ```
     pub fn count(&self, name: &str) -> WindowedTable<K, i64> {
-        let merge = |_: &K, count: i64, sum: Option<i64>| sum.unwrap_or(0) + count;
+        let merge = reducing(|sum: i64, count| sum + count);
         self.fold("count", name, Codec::values(Long), counting(), merge)
     }
 
@@ -274,7 +275,7 @@ impl<K: Data, A: Data> Operator<K, A> {
         let (mut sum, mut old) = (None, None);
         for (session, part) in touched {
             let previous = old_values.is_raised().then(|| part.clone());
-            sum = Some(merge(&key, part, sum));
+            sum = Some(merge(&key, Cow::Owned(part), sum));
             if window == alone {
                 old = previous;
             } else {
@@ -286,7 +287,7 @@ impl<K: Data, A: Data> Operator<K, A> {
                 updates.send_at(cx, session.with_key(key.clone()), deletion, session.end)?;
             }
         }
-        let new = add(&key, value, sum);
+        let new = add(&key, Cow::Owned(value), sum);
         self.put(cx, &window, Some(store.values.write(&new)?));
         let last = closes_now.then(|| (window.with_key(key.clone()), new.clone()));
         updates.send_at(

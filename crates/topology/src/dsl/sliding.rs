@@ -7,6 +7,7 @@
 //! The close time is the operator's time minus the grace. A window is closed when its end is before
 //! the close time.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -143,7 +144,7 @@ impl<K: Data, A: Data> Operator<K, A> {
                         cx,
                         (key, &bytes),
                         start,
-                        (fold(key, value.clone(), sum), old),
+                        (fold(key, Cow::Borrowed(value), sum), old),
                         newest,
                     )?;
                 }

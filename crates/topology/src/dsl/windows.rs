@@ -3,6 +3,7 @@
 //! The close time of an operator is its time minus the grace. A window is closed when
 //! its end is not after the close time. The task commits the close time, so a window closes once.
 
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -393,22 +394,29 @@ impl<K: Data, A: Data> Operator<K, A> {
             late.report(cx, &bytes, &value)?;
         }
         while start < last {
-            self.update(cx, start, &bytes, key.clone(), value.clone(), fold)?;
+            self.update(
+                cx,
+                start,
+                &bytes,
+                Cow::Borrowed(&key),
+                Cow::Borrowed(&value),
+                fold,
+            )?;
             start += self.advance;
         }
         if start == last {
-            self.update(cx, start, &bytes, key, value, fold)?;
+            self.update(cx, start, &bytes, Cow::Owned(key), Cow::Owned(value), fold)?;
         }
         self.close(cx, close_time)
     }
 
-    fn update<V>(
+    fn update<V: Data>(
         &self,
         cx: &mut Cx<'_>,
         start: i64,
         bytes: &[u8],
-        key: K,
-        value: V,
+        key: Cow<'_, K>,
+        value: Cow<'_, V>,
         fold: &impl Fold<K, V, A>,
     ) -> Flow {
         let Windowing {
@@ -424,9 +432,12 @@ impl<K: Data, A: Data> Operator<K, A> {
         let old = sum.as_ref().filter(|_| old_values.is_raised()).cloned();
         let new = fold(&key, value, sum);
         cx.put_at(*id, local, Some(store.values.write(&new)?), time);
+        if !updates.is_used() {
+            return Ok(());
+        }
         updates.send_at(
             cx,
-            self.window(key, start),
+            self.window(key.into_owned(), start),
             Update {
                 new: Some(new),
                 old,

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use client::{ConsumerRecord, Header, Offset};
 
 use crate::formats::moment::Moment;
@@ -210,20 +210,23 @@ impl Sorter {
 }
 
 fn size(record: &ConsumerRecord) -> usize {
+    size_of::<(Key, ConsumerRecord)>() + size_of_val(&record.headers[..]) + content_bytes(record)
+}
+
+fn content_bytes(record: &ConsumerRecord) -> usize {
     let length = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
-    let header = |it: &Header| size_of_val(it) + it.key.len() + length(&it.value);
-    let headers: usize = record.headers.iter().map(header).sum();
-    size_of::<(Key, ConsumerRecord)>() + length(&record.key) + length(&record.value) + headers
+    let header = |it: &Header| it.key.len() + length(&it.value);
+    length(&record.key) + length(&record.value) + record.headers.iter().map(header).sum::<usize>()
 }
 
 /// A fetched record shares the memory of its whole response, which it must not keep while it waits.
 fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
-    let copy = |field: &mut Option<Bytes>| *field = field.as_deref().map(Bytes::copy_from_slice);
-    copy(&mut record.key);
-    copy(&mut record.value);
-    for header in &mut record.headers {
-        header.key = Bytes::copy_from_slice(&header.key);
-        copy(&mut header.value);
+    let mut memory = BytesMut::with_capacity(content_bytes(&record));
+    let headers = record.headers.iter_mut();
+    let of_headers = headers.flat_map(|it| std::iter::once(&mut it.key).chain(&mut it.value));
+    for field in (record.key.iter_mut().chain(&mut record.value)).chain(of_headers) {
+        memory.extend_from_slice(field);
+        *field = memory.split().freeze();
     }
     record
 }
