@@ -43,7 +43,8 @@ impl Taken {
 }
 
 pub(super) struct Sorter {
-    waiting: BTreeMap<Key, ConsumerRecord>,
+    /// Each insertion and removal moves the other entries of its node, so the records are boxed.
+    waiting: BTreeMap<Key, Box<ConsumerRecord>>,
     bytes: usize,
     bytes_max: usize,
     /// By their first offsets. They can overlap.
@@ -111,7 +112,7 @@ impl Sorter {
         if !is_refused && !taken.contains(&record) {
             self.waiting.entry(key_of(&record)).or_insert_with(|| {
                 self.bytes += size(&record);
-                detached(record)
+                Box::new(detached(record))
             });
         }
     }
@@ -151,14 +152,14 @@ impl Sorter {
     /// The next record, if it is in memory.
     pub fn head(&self) -> Option<&ConsumerRecord> {
         let (key, record) = self.waiting.first_key_value()?;
-        (self.turns.first().is_none_or(|(first, _)| key <= first)).then_some(record)
+        (self.turns.first().is_none_or(|(first, _)| key <= first)).then_some(&**record)
     }
 
     /// Removes [`Sorter::head`]. Either [`Sorter::finish`] or [`Sorter::push`] follows.
     pub fn pop(&mut self) -> Option<ConsumerRecord> {
         let (_, record) = self.waiting.pop_first()?;
         self.bytes -= size(&record);
-        Some(record)
+        Some(*record)
     }
 
     pub fn finish(&self, key: Key, taken: &mut Taken) {

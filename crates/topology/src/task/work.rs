@@ -1,5 +1,6 @@
 //! All that operators change in a task, with a log to undo the changes of one record.
 
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -357,15 +358,17 @@ impl Cx<'_> {
             .accepts(Shape::of_write(&key, &value, timestamp), work.now);
         let write = Write { value, timestamp };
         work.buffered_bytes += size(&write);
-        let buffer = &mut work.buffers[store.0];
-        let previous = if let Some(entry) = buffer.get_mut(&key) {
-            work.buffered_bytes -= size(entry);
-            Some(std::mem::replace(entry, write))
-        } else {
-            work.buffered_bytes += key.len() + ENTRY_BYTES;
-            buffer.insert(key.clone(), write)
+        let undo = match work.buffers[store.0].entry(key) {
+            Entry::Occupied(mut entry) => {
+                work.buffered_bytes -= size(entry.get());
+                Undo::Write(store, entry.key().clone(), Some(entry.insert(write)))
+            }
+            Entry::Vacant(entry) => {
+                work.buffered_bytes += entry.key().len() + ENTRY_BYTES;
+                Undo::Write(store, entry.insert_entry(write).key().clone(), None)
+            }
         };
-        work.undo.push(Undo::Write(store, key, previous));
+        work.undo.push(undo);
     }
 
     pub fn slot(&self, slot: SlotId) -> i64 {
