@@ -16,13 +16,24 @@ pub enum Promised {
 }
 
 impl Plan {
-    /// Whether an operator with a time gets results that another one has kept back.
+    /// Whether an operator with a time gets results that another one has kept back, or that can have the
+    /// timestamp of another record than their cause.
     #[doc(hidden)]
     #[must_use]
     pub fn has_chained_times(&self) -> bool {
         let graph = self.graph();
-        let clocks = graph.clocks.iter().map(|it| &it.timing);
-        (clocks.chain(graph.punctuators.iter().map(|it| &it.timing))).any(|it| it.lag > 0)
+        let is_mixed = |node: NodeId| {
+            let before = graph.before(node, Edges::ALL).into_iter();
+            let mut kinds = before
+                .filter(|it| *it != node)
+                .map(|it| graph.nodes[it].kind);
+            kinds.any(|it| matches!(it, "to_stream" | "updates" | "join_stream"))
+        };
+        graph
+            .clocks
+            .iter()
+            .any(|it| it.timing.lag > 0 || is_mixed(it.node))
+            || graph.punctuators.iter().any(|it| it.timing.lag > 0)
     }
 
     /// The outputs whose results are promised. `has_ties` is whether input records in different
