@@ -202,6 +202,8 @@ fn a_restarted_writer_withdraws_the_deadline_of_a_record_that_has_found_its_part
     let mut task = waiting(&plan, 0, &[], &state);
     task.push(0, record("left", 0, "a", 10));
     task.push(1, record("right", 0, "a", 20));
+    task.set_position(0, Offset(1), false);
+    task.promise(0, promise(1, 30));
     work(&mut task, &state);
     let commit = task.take_commit(&state).unwrap();
     assert!(commit.offsets[0].due(FEED).is_some());
