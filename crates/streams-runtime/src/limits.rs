@@ -104,7 +104,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Ends the retention of a changelog with windows that Java, a restore or an earlier build has made.
+    /// Ends the retention of each changelog with windows that has one, unless the topology chooses it.
     /// The application purges it itself.
     pub async fn lift_retention<E: Env>(
         &self,
