@@ -323,6 +323,40 @@ fn a_member_does_not_commit_its_old_position_for_a_new_topic() {
 }
 
 #[test]
+fn a_commit_of_a_deleted_topics_records_skips_nothing_in_the_new_one() {
+    for protocol in PROTOCOLS {
+        for way in ["batch", "positions", "transaction"] {
+            run(move |site| async move {
+                site.write(0, 3).await;
+                let group = site.client().group("g").from_earliest().protocol(protocol);
+                let mut member = group.manual_commit().subscribe(["t"]).unwrap();
+                let mut producer = site.client().transactional_producer("p").await.unwrap();
+                let batch = member.next().await.unwrap();
+                assert_eq!(batch.len(), 3);
+                site.replace_topic(Duration::ZERO, 5).await;
+                match way {
+                    "batch" => batch.commit().await.unwrap(),
+                    "positions" => {
+                        drop(batch);
+                        let error = member.member().commit_positions().await.unwrap_err();
+                        assert!(error.to_string().contains("was deleted"), "{error}");
+                    }
+                    _ => {
+                        let committed = batch.commit_in(producer.begin().await.unwrap()).await;
+                        let error = committed.unwrap_err();
+                        assert!(error.to_string().contains("was deleted"), "{error}");
+                    }
+                }
+                let committed = member.member().committed(&[at(0)]).await.unwrap();
+                assert!(committed.is_empty(), "{protocol:?}, {way}: {committed:?}");
+                let read = offsets(&member.next().await.unwrap());
+                assert_eq!(read, [0, 1, 2, 3, 4], "{protocol:?}, {way}");
+            });
+        }
+    }
+}
+
+#[test]
 fn a_pause_holds_back_what_was_fetched() {
     run(async |mut site| {
         site.write(0, 10).await;

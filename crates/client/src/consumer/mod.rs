@@ -117,6 +117,10 @@ struct Incarnation {
 }
 
 impl Incarnation {
+    fn cluster_of(metadata: &crate::Metadata) -> u64 {
+        types::fnv1a(metadata.cluster_id.as_deref().unwrap_or_default())
+    }
+
     /// A copy on another cluster has another id, but the same offsets.
     fn replaces(self, earlier: Incarnation) -> bool {
         self.cluster == earlier.cluster && self.id != earlier.id
@@ -295,8 +299,30 @@ impl<E: Env> Consumer<E> {
     /// partitions that are no longer assigned.
     pub fn rewind(&mut self, records: &[ConsumerRecord]) {
         for (at, offset) in first_offsets(records) {
-            let _not_assigned = self.seek(at, Start::Offset(offset, None));
+            self.go_back(at, offset);
         }
+    }
+
+    /// Seeks to a record that was returned. The position still belongs to the topic of that record.
+    pub(crate) fn go_back(&mut self, at: &TopicPartition, offset: Offset) {
+        let topic = self.partitions.get(at).and_then(|it| it.topic);
+        let _not_assigned = self.seek(at, Start::Offset(offset, None));
+        if let Some(assigned) = self.partitions.get_mut(at) {
+            assigned.topic = topic;
+        }
+    }
+
+    /// The ids of the topics to which the positions belong, as far as they are known.
+    pub(crate) fn topic_ids(&self) -> impl Iterator<Item = (TopicPartition, Uuid)> {
+        let metadata = self.cluster.metadata();
+        let cluster = Incarnation::cluster_of(metadata);
+        self.partitions.iter().filter_map(move |(at, assigned)| {
+            let id = match assigned.topic {
+                Some(topic) if topic.cluster == cluster => topic.id,
+                _ => metadata.topic(&at.topic)?.id,
+            };
+            (!id.is_zero()).then(|| (at.clone(), id))
+        })
     }
 
     /// The offset of the first record that was returned since the partition was assigned.

@@ -134,7 +134,7 @@ impl<E: Env> Consumer<E> {
         let by_id = partitions.iter().all(|at| !id_of(at).is_zero());
         let version_max = if by_id { i16::MAX } else { 12 };
         let version = connection.version::<FetchRequest>(0, version_max)?;
-        let cluster = types::fnv1a(metadata.cluster_id.as_deref().unwrap_or_default());
+        let cluster = Incarnation::cluster_of(metadata);
         let mut wanted = BTreeMap::new();
         let mut asked = BTreeMap::new();
         for at in partitions {

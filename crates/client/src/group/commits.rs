@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use env::Env;
-use types::{ErrorCode, Mono};
+use types::{ErrorCode, Mono, Uuid};
 
 use super::session::SessionLink;
+use super::topic_ids::is_topic_gone;
 use super::{CommittedOffset, GroupConsumer, GroupMetadata, Phase};
 use crate::any_env::AnyEnv;
 use crate::cluster::Backoff;
 use crate::errands::{Errand, Errands};
 use crate::{Cluster, Error, Result, Str, TopicPartition};
 
-pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 impl<E: Env> GroupConsumer<E> {
     /// Commits [`GroupConsumer::positions`].
@@ -30,7 +31,8 @@ impl<E: Env> GroupConsumer<E> {
     ///
     /// # Errors
     /// The first error of a partition, or no response from the coordinator. After an error that
-    /// [is a rebalance](Error::is_rebalance), continue to poll.
+    /// [is a rebalance](Error::is_rebalance), continue to poll. The offset of a topic that was deleted since the member
+    /// has read it fails with `UNKNOWN_TOPIC_ID`.
     pub async fn commit(
         &mut self,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
@@ -68,7 +70,7 @@ impl<E: Env> GroupConsumer<E> {
             return;
         }
         self.ask(self.start_commit(positions), |member, result| {
-            if let Err(error) = member.on_committed(result) {
+            if let Err(error) = forgive_deletion(member.on_committed(result)) {
                 let group = member.options.group_id.as_str();
                 tracing::warn!(group, %error, "positions not committed");
             }
@@ -76,7 +78,8 @@ impl<E: Env> GroupConsumer<E> {
         });
     }
 
-    /// A commit names its topics. So the position in a deleted topic would count for the next topic of that name.
+    /// Leaves out the topics that are known to be deleted, which also protects the offsets where a coordinator takes no
+    /// [topic ids](super::topic_ids).
     pub(super) fn automatic_positions(&self) -> Offsets {
         let mut positions = self.positions();
         positions.retain(|at, _| !self.consumer.has_lost_topic(at));
@@ -135,6 +138,10 @@ pub(super) struct Committer {
 }
 
 impl Committer {
+    pub fn topic_id(&self, at: &TopicPartition) -> Option<Uuid> {
+        self.member.topic_ids.of(at)
+    }
+
     fn start(self, errands: &Errands, offsets: Offsets, lasts_until: Mono) -> Errand<()> {
         errands.start_lasting(Some(lasts_until), |cluster| {
             Box::pin(async move { self.commit(cluster, &offsets).await })
@@ -169,9 +176,14 @@ impl Committer {
     }
 }
 
+/// Nobody reads the records of a deleted topic again. The offsets of the other topics are committed.
+pub(super) fn forgive_deletion(committed: Result<()>) -> Result<()> {
+    committed.or_else(|error| is_topic_gone(&error).ok_or(error))
+}
+
 /// After a rebalance, the next owner reads the records again.
 pub(super) fn forgive_rebalance(committed: Result<()>) -> Result<()> {
-    match committed {
+    match forgive_deletion(committed) {
         Err(error) if error.is_rebalance() => {
             tracing::info!(%error, "a rebalance prevented a commit");
             Ok(())

@@ -34,6 +34,7 @@ pub mod share_admin;
 mod steps;
 pub mod streams;
 mod subscription;
+pub(crate) mod topic_ids;
 
 // The consumer protocol.
 mod reconcile;
@@ -53,6 +54,7 @@ pub use progress::Progress;
 pub use subscription::{Batch, RebalanceListener, Subscription};
 
 use classic::Classic;
+use commits::forgive_deletion;
 use heartbeat::Heartbeat;
 use last_poll::LastPoll;
 use positions::Tracked;
@@ -557,7 +559,7 @@ impl<E: Env> GroupConsumer<E> {
         let committed = match self.options.auto_commit {
             Some(_) if self.generation() >= 0 => {
                 self.follow_aborts();
-                self.commit(&self.automatic_positions()).await
+                forgive_deletion(self.commit(&self.automatic_positions()).await)
             }
             _ => Ok(()),
         };

@@ -12,13 +12,15 @@ use protocol::{
 };
 use types::{ErrorCode, LeaderEpoch, Mono, Offset};
 
+use super::topic_ids::TopicIds;
 use crate::cluster::{Backoff, Cluster, CoordinatorKind, Lane};
 use crate::metadata::{TopicPartition, by_topic};
 use crate::producer::AbortSignal;
 use crate::{Error, Result};
 
-/// Version 10 uses topic ids, but offsets of deleted topics have only a name.
+/// The last version with the names of topics. Offsets of deleted topics have only a name.
 const VERSION_MAX: i16 = 9;
+const VERSION_WITH_IDS: i16 = 10;
 
 /// An offset that a group committed for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,7 @@ pub struct GroupMetadata {
     pub(crate) is_standalone: bool,
     /// Makes a [`crate::GroupConsumer`] go back after an aborted transaction.
     pub(crate) aborts: Option<AbortSignal>,
+    pub(crate) topic_ids: TopicIds,
 }
 
 impl GroupMetadata {
@@ -68,6 +71,7 @@ impl GroupMetadata {
             generation: -1,
             is_standalone: true,
             aborts: None,
+            topic_ids: TopicIds::default(),
         }
     }
 
@@ -164,7 +168,7 @@ impl<E: Env> Cluster<E> {
     /// Commits offsets and returns a result for each partition.
     ///
     /// # Errors
-    /// The coordinator does not answer.
+    /// The coordinator does not answer, or a topic is gone.
     pub(crate) async fn commit_offsets(
         &mut self,
         committer: &GroupMetadata,
@@ -178,6 +182,8 @@ impl<E: Env> Cluster<E> {
             let Some(error) = reason_to_retry(&result, Error::is_retriable) else {
                 return result;
             };
+            self.check_committed_topics(&error, &committer.topic_ids, offsets, deadline)
+                .await?;
             self.note_coordinator_error(CoordinatorKind::Group, group, &error);
             self.pause(&mut backoff, error).await?;
         }
@@ -196,7 +202,12 @@ impl<E: Env> Cluster<E> {
         } else {
             0
         };
-        let version = connection.version::<OffsetCommitRequest>(version_min, VERSION_MAX)?;
+        let version_max = match committer.topic_ids.cover(offsets) {
+            true => VERSION_WITH_IDS,
+            false => VERSION_MAX,
+        };
+        let version = connection.version::<OffsetCommitRequest>(version_min, version_max)?;
+        let has_ids = version >= VERSION_WITH_IDS;
         let partition =
             |(partition_index, o): (i32, CommittedOffset)| OffsetCommitRequestPartition {
                 partition_index,
@@ -204,20 +215,19 @@ impl<E: Env> Cluster<E> {
                 committed_leader_epoch: o.leader_epoch.map_or(-1, |epoch| epoch.0),
                 committed_metadata: Some(o.metadata),
             };
-        let items = offsets
-            .iter()
-            .map(|(at, offset)| (at.clone(), offset.clone()));
+        let topics = committer.topic_ids.by_topic(offsets, has_ids);
+        let names = BTreeMap::from_iter(topics.iter().map(|it| (it.id, it.name.clone())));
         let request = OffsetCommitRequest {
             group_id: group.clone(),
             generation_id_or_member_epoch: committer.generation,
             member_id: committer.member_id.clone(),
             group_instance_id: committer.instance_id.clone(),
-            topics: by_topic(items)
+            topics: topics
                 .into_iter()
-                .map(|(name, partitions)| OffsetCommitRequestTopic {
-                    name,
-                    partitions: partitions.into_iter().map(partition).collect(),
-                    ..OffsetCommitRequestTopic::default()
+                .map(|topic| OffsetCommitRequestTopic {
+                    name: topic.name,
+                    topic_id: topic.id,
+                    partitions: topic.partitions.into_iter().map(partition).collect(),
                 })
                 .collect(),
             ..OffsetCommitRequest::default()
@@ -227,8 +237,10 @@ impl<E: Env> Cluster<E> {
         let response: OffsetCommitResponse = pending.answer(until).await?;
         let mut results = BTreeMap::new();
         for topic in response.topics {
+            let name = names.get(&topic.topic_id).filter(|_| has_ids);
+            let name = name.cloned().unwrap_or_else(|| topic.name.detached());
             for p in topic.partitions {
-                let at = TopicPartition::new(topic.name.detached(), p.partition_index);
+                let at = TopicPartition::new(name.clone(), p.partition_index);
                 results.insert(at, Error::check(p.error_code, None));
             }
         }

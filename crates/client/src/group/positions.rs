@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use env::Env;
 use protocol::Str;
 
+use super::topic_ids::TopicIds;
 use super::{CommittedOffset, GroupConsumer, GroupMetadata, Polled, Progress};
 use crate::errands::{Errand, Errands};
 use crate::{ConsumerRecord, Error, Result, Start, TopicPartition};
@@ -58,6 +59,7 @@ impl<E: Env> GroupConsumer<E> {
             generation: self.generation(),
             is_standalone: false,
             aborts: Some(self.aborts.clone()),
+            topic_ids: TopicIds::new(self.consumer.topic_ids()),
         }
     }
 
@@ -154,15 +156,12 @@ impl<E: Env> GroupConsumer<E> {
 
     fn finish_rewind(&mut self, partitions: &[TopicPartition], mut found: Committed) -> Result<()> {
         for at in partitions {
-            let start = match (
-                found.remove(at).transpose()?,
-                self.consumer.first_returned(at),
-            ) {
-                (Some(committed), _) => Start::Offset(committed.offset, committed.leader_epoch),
-                (None, Some(first)) => Start::Offset(first, None),
-                (None, None) => continue,
-            };
-            self.consumer.seek(at, start)?;
+            if let Some(committed) = found.remove(at).transpose()? {
+                let start = Start::Offset(committed.offset, committed.leader_epoch);
+                self.consumer.seek(at, start)?;
+            } else if let Some(first) = self.consumer.first_returned(at) {
+                self.consumer.go_back(at, first);
+            }
         }
         self.is_rewinding = false;
         self.open_batches = 0;

@@ -125,9 +125,14 @@ impl Progress {
         owned: &[(&TopicPartition, Option<Position>)],
     ) {
         let mut ledger = self.ledger();
-        ledger.committer = committer;
-        let is_owned = |at: &TopicPartition| owned.binary_search_by_key(&at, |it| it.0).is_ok();
-        ledger.partitions.retain(|at, _| is_owned(at));
+        let earlier = std::mem::replace(&mut ledger.committer, committer.clone());
+        ledger.partitions.retain(|at, _| {
+            let Ok(index) = owned.binary_search_by_key(&at, |it| it.0) else {
+                return false;
+            };
+            // A member starts anew in a topic that was created again.
+            owned[index].1.is_some() || earlier.topic_id(at) == committer.topic_id(at)
+        });
         for (at, position) in owned {
             if let Some(position) = *position {
                 let track = ledger.partitions.entry((*at).clone());

@@ -284,6 +284,7 @@ impl Committer {
             generation: if is_member { state.epoch } else { -1 },
             is_standalone: false,
             aborts: None,
+            topic_ids: super::topic_ids::TopicIds::default(),
         }
     }
 }

@@ -10,13 +10,14 @@ use protocol::txn_offset_commit_request::{
 };
 use protocol::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
-    Request, Str, TxnOffsetCommitRequest,
+    Request, Str, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use types::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::{TransactionOptions, TransactionProtocol};
 use crate::any_env::AnyEnv;
 use crate::cluster::{Backoff, Cluster, CoordinatorKind, Lane};
+use crate::group::topic_ids::is_topic_gone;
 use crate::metadata::by_topic;
 use crate::{
     ClientOptions, CommittedOffset, Error, GroupMetadata, Outcome, Result, TopicPartition, Versions,
@@ -135,11 +136,13 @@ impl Coordinators {
                 committed_leader_epoch: offset.leader_epoch.map_or(-1, |epoch| epoch.0),
                 committed_metadata: Some(offset.metadata),
             };
-        let topics = by_topic(offsets.clone()).into_iter();
-        let topics = topics.map(|(name, partitions)| TxnOffsetCommitRequestTopic {
-            name,
-            partitions: partitions.into_iter().map(partition).collect(),
-            ..TxnOffsetCommitRequestTopic::default()
+        // A version has either the name or the id.
+        let has_ids = producer.is_v2 && member.topic_ids.cover(offsets);
+        let topics = member.topic_ids.by_topic(offsets, has_ids).into_iter();
+        let topics = topics.map(|topic| TxnOffsetCommitRequestTopic {
+            name: topic.name,
+            topic_id: topic.id,
+            partitions: topic.partitions.into_iter().map(partition).collect(),
         });
         let request = TxnOffsetCommitRequest {
             transactional_id: self.transactional_id().clone(),
@@ -151,18 +154,28 @@ impl Coordinators {
             group_instance_id: member.instance_id.clone(),
             topics: topics.collect(),
         };
-        let versions = if producer.is_v2 { 5..=5 } else { 3..=4 };
-        self.call(Some(&member.group), versions, request, |response, _| {
-            let results = response
-                .topics
-                .into_iter()
-                .flat_map(|topic| topic.partitions);
-            check_all(
-                results.map(|result| result.error_code).collect(),
-                offsets.len(),
-            )
-        })
-        .await
+        let versions = match (producer.is_v2, has_ids) {
+            (true, true) => 5..=6,
+            (true, false) => 5..=5,
+            (false, _) => 3..=4,
+        };
+        let read = |response: TxnOffsetCommitResponse, _: &Versions| {
+            let results = response.topics.into_iter().flat_map(|it| it.partitions);
+            match check_all(results.map(|it| it.error_code).collect(), offsets.len()) {
+                Err(error) if is_topic_gone(&error) => Ok(Some(error)),
+                result => result.map(|()| None),
+            }
+        };
+        let deadline = self.cluster.deadline();
+        let mut backoff = Backoff::new(deadline);
+        let group = Some(&member.group);
+        while let Some(error) = (self.call(group, versions.clone(), request.clone(), read)).await? {
+            (self.cluster)
+                .check_committed_topics(&error, &member.topic_ids, offsets, deadline)
+                .await?;
+            self.cluster.pause(&mut backoff, error).await?;
+        }
+        Ok(())
     }
 
     /// Returns the identity for the next transaction.
