@@ -91,6 +91,26 @@ fn a_bucket_with_receipts_opens() {
     opens_whole("objects-1-receipts/one-killed");
 }
 
+/// A cluster that had lost its custody would take its own heartbeats for those of another history, and refuse a flush.
+#[test]
+fn an_upgrade_moves_the_custody_of_the_bucket() {
+    let (dir, expected) = unpack("objects-1-receipts/one-killed");
+    let node = start(dir);
+    let flush = ["objects", "flush", "--timeout", "4m"];
+    expected.iter().for_each(|it| await_rows(&node, it));
+    node.ask(&flush).expect(0);
+    let raised = node.ask(&["cluster", "upgrade", "--yes", "--output", "json"]);
+    let row = serde_json::json!({"feature": "ottla.objects.version", "from": 1, "to": 2});
+    assert_eq!(difference(&Value::from([row]), &raised.json()), None);
+    let (code, dir) = node.stop();
+    assert_eq!(code, 0);
+    let node = start(dir);
+    expected.iter().for_each(|it| await_rows(&node, it));
+    node.ask(&flush).expect(0);
+    let claim = ["objects", "claim", "--dry-run", "--output", "json"];
+    assert_eq!(node.ask(&claim).json(), serde_json::json!([]));
+}
+
 #[test]
 fn logs_with_ages_and_epoch_notes_after_a_clean_stop() {
     opens_whole("log-ages/one-stopped");

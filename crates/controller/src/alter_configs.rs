@@ -242,7 +242,7 @@ impl Controller {
             };
             changes.push((name.detached(), value));
         }
-        let mut records = self.command_bucket(&target, &mut changes)?;
+        let mut records = self.adopt_again(&target, &changes);
         records.extend(self.change(&target, changes)?);
         Ok(records)
     }

@@ -1,51 +1,59 @@
 //! Stores the notes of the active controller about the bucket, and carries out the operator's commands
-//! about it. `metadata::custody` has the rules.
+//! about it (OttlaAlterBucket, key 1005). `metadata::custody` has the rules.
 
 use metadata::bucket::ADOPT;
-use metadata::custody::{self, CLAIM, COMMAND, Custody, FLUSH, Note};
+use metadata::custody::{Command, Custody, Note};
 use metadata::{ConfigResource, Image, ResourceType};
-use protocol::{MetadataRecord, Str};
+use protocol::{MetadataRecord, OttlaAlterBucketRequest, OttlaAlterBucketResponse, Str};
 use types::Uuid;
 
 use crate::Controller;
 use crate::draft::Draft;
 use crate::error::Refused;
-use crate::settings::config_record;
 
 impl Controller {
     pub(crate) fn note_custody(&self, note: &Note, draft: &mut Draft) {
         draft.extend(changed(&self.image, |it, _| it.take(*note)));
     }
 
-    /// The records for the commands among the changes of a resource. Takes [`COMMAND`] out of them.
-    pub(crate) fn command_bucket(
+    pub(crate) fn alter_bucket(
+        &self,
+        request: &OttlaAlterBucketRequest,
+        draft: &mut Draft,
+    ) -> OttlaAlterBucketResponse {
+        let Some(command) = Command::of(request.action) else {
+            let why = format!("The action {} is unknown.", request.action);
+            let (error_code, error_message) = Refused::request(why).fields();
+            return OttlaAlterBucketResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            };
+        };
+        draft.extend(changed(&self.image, |it, own| match command {
+            Command::Flush => it.flushes_asked += 1,
+            Command::Claim => it.claim(own),
+        }));
+        OttlaAlterBucketResponse {
+            flushes_asked: draft.image().custody().flushes_asked,
+            ..Default::default()
+        }
+    }
+
+    /// The records that let an adoption try again. Only a change of [`ADOPT`] alone does that, because a tool that writes
+    /// all settings again must end no doubt.
+    pub(crate) fn adopt_again(
         &self,
         target: &ConfigResource,
-        changes: &mut Vec<(Str, Option<Str>)>,
-    ) -> Result<Vec<MetadataRecord>, Refused> {
-        if *target != ConfigResource::new(ResourceType::Broker, Str::new()) {
-            return Ok(Vec::new());
+        changes: &[(Str, Option<Str>)],
+    ) -> Vec<MetadataRecord> {
+        let all_brokers = ConfigResource::new(ResourceType::Broker, Str::new());
+        match changes {
+            [(key, _)] if **key == *ADOPT && *target == all_brokers => {
+                changed(&self.image, |it, _| it.adopt_again())
+            }
+            _ => Vec::new(),
         }
-        let command = changes.extract_if(.., |(key, _)| **key == *COMMAND).last();
-        let command = command.and_then(|(_, value)| value);
-        if command
-            .as_deref()
-            .is_some_and(|it| it != FLUSH && it != CLAIM)
-        {
-            return Err(Refused::request(format!(
-                "{COMMAND} is {FLUSH} or {CLAIM}."
-            )));
-        }
-        // A tool that writes all settings again must end no doubt.
-        let adopts_again = matches!(&changes[..], [(key, _)] if **key == *ADOPT);
-        if command.is_none() && !adopts_again {
-            return Ok(Vec::new());
-        }
-        Ok(changed(&self.image, |it, own| match command.as_deref() {
-            Some(FLUSH) => it.flushes_asked += 1,
-            Some(_) => it.claim(own),
-            None => it.adopt_again(),
-        }))
     }
 }
 
@@ -54,13 +62,7 @@ fn changed(image: &Image, change: impl FnOnce(&mut Custody, Uuid)) -> Vec<Metada
     let Some(spaces) = image.spaces() else {
         return Vec::new();
     };
-    let (mut custody, resource) = (image.custody(), custody::resource());
+    let mut custody = image.custody().clone();
     change(&mut custody, spaces.own);
-    let (old, new) = (image.configs(&resource), custody.settings(spaces.own));
-    let removed = old.keys().filter(|key| !new.contains_key(*key));
-    let set = new.iter().filter(|(key, it)| old.get(*key) != Some(it));
-    (removed.map(|key| (key, None)))
-        .chain(set.map(|(key, value)| (key, Some(value.clone()))))
-        .map(|(key, value)| config_record(&resource, key.clone(), value))
-        .collect()
+    image.custody_records(&custody)
 }

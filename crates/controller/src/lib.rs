@@ -82,11 +82,11 @@ use protocol::{
     ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
     ExpireDelegationTokenResponse, FeatureLevelRecord, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, MetadataRecord, NoOpRecord, OttlaAlterLinkRequest,
-    OttlaAlterLinkResponse, OttlaNoteLinkRequest, OttlaNoteLinkResponse,
-    RenewDelegationTokenRequest, RenewDelegationTokenResponse, Str, UnregisterBrokerRequest,
-    UnregisterBrokerResponse, UnregisterControllerRequest, UnregisterControllerResponse,
-    UpdateFeaturesRequest, UpdateFeaturesResponse,
+    ListPartitionReassignmentsResponse, MetadataRecord, NoOpRecord, OttlaAlterBucketRequest,
+    OttlaAlterBucketResponse, OttlaAlterLinkRequest, OttlaAlterLinkResponse, OttlaNoteLinkRequest,
+    OttlaNoteLinkResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse, Str,
+    UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
+    UnregisterControllerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use security::Secret;
 use security::sasl::scram::Credential;
@@ -164,6 +164,7 @@ apis! {
         renew_token, at wall;
     ExpireToken(SentBy<ExpireDelegationTokenRequest>) -> ExpireDelegationTokenResponse:
         expire_token, at wall;
+    AlterBucket(OttlaAlterBucketRequest) -> OttlaAlterBucketResponse: alter_bucket;
     AlterLink(OttlaAlterLinkRequest) -> OttlaAlterLinkResponse: alter_link, at wall;
     NoteLink(OttlaNoteLinkRequest) -> OttlaNoteLinkResponse: note_link;
 }
@@ -179,6 +180,7 @@ impl Request {
                 | Request::AlterConfigs(_)
                 | Request::IncrementalAlterConfigs(_)
                 | Request::AlterClientQuotas(_)
+                | Request::AlterBucket(_)
                 | Request::AlterLink(_)
         )
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use metadata::bucket::{Head, HeadChange, NO_HEAD, Spaces};
 use metadata::features::{OBJECTS_VERSION, supports};
-use metadata::{Delta, PartitionRegistration, TIERS_NEW_TOPICS, names};
+use metadata::{Delta, PartitionRegistration, TIERS_NEW_TOPICS, custody, names};
 use protocol::alter_partition_request::PartitionData;
 use protocol::{FeatureLevelRecord, Str};
 use types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid, sometimes};
@@ -143,7 +143,11 @@ impl Controller {
         }
         let level = FeatureLevelRecord {
             name: Str::from_static(OBJECTS_VERSION),
-            feature_level: 1,
+            // With a node that may be older, `ottla cluster upgrade` raises it further.
+            feature_level: match self.check_nodes(OBJECTS_VERSION, custody::LEVEL) {
+                Ok(()) => custody::LEVEL,
+                Err(_) => self.image.feature_level(OBJECTS_VERSION).max(1),
+            },
         };
         let spaces = Spaces {
             own: self.fresh_ids().next(),

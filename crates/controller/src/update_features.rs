@@ -5,7 +5,7 @@
 //! brokers that do not. A level cannot be lowered, because the logs may contain records that need it.
 //! The exception is `transaction.version` 2: it only tells clients which protocol to use.
 
-use metadata::features::{METADATA_VERSION, TRANSACTION_VERSION};
+use metadata::features::{METADATA_VERSION, OBJECTS_VERSION, TRANSACTION_VERSION};
 use protocol::update_features_request::FeatureUpdateKey;
 use protocol::update_features_response::UpdatableFeatureResult;
 use protocol::{FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -51,6 +51,9 @@ impl Controller {
                     feature_level: update.max_version_level,
                 };
                 draft.push(record.into());
+                if *update.feature == *OBJECTS_VERSION {
+                    draft.extend(draft.image().custody_records(self.image.custody()));
+                }
             }
         }
         let results = (request.feature_updates.iter())
@@ -125,7 +128,7 @@ impl Controller {
         }
     }
 
-    fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
+    pub(crate) fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
         let is_known =
             |id| id == self.image.node_id() || self.image.controllers().any(|it| it.id == id);
         match self.voters.iter().find(|id| !is_known(**id)) {

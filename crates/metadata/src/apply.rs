@@ -13,8 +13,8 @@ use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::controller::ControllerRegistration;
 use crate::image::Image;
 use crate::links::SEALED_BY;
-use crate::names;
 use crate::topic::{PartitionRegistration, TopicImage};
+use crate::{custody, names};
 
 /// A record contradicts the image, or this version does not know it. The image is unchanged. The
 /// node must stop, because it can no longer interpret the rest of the log.
@@ -72,7 +72,13 @@ impl Image {
             MetadataRecord::RemoveTopicRecord(r) => self.remove_topic(r.topic_id),
             MetadataRecord::PartitionRecord(r) => self.set_partition(r),
             MetadataRecord::PartitionChangeRecord(r) => self.change_partition(r),
-            MetadataRecord::ConfigRecord(r) => self.set_config(r),
+            MetadataRecord::ConfigRecord(r) => {
+                self.set_config(r)?;
+                if custody::is_stored_in(record) {
+                    self.read_custody_settings();
+                }
+                Ok(())
+            }
             MetadataRecord::ProducerIdsRecord(r) => {
                 if r.next_producer_id < self.next_producer_id {
                     let what = "the next producer id".into();
@@ -83,6 +89,10 @@ impl Image {
             }
             MetadataRecord::OttlaBucketRecord(r) => {
                 self.set_spaces(r);
+                Ok(())
+            }
+            MetadataRecord::OttlaCustodyRecord(r) => {
+                self.set_custody(r);
                 Ok(())
             }
             MetadataRecord::OttlaHeadRecord(r) => self.set_head(r),

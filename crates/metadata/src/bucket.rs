@@ -419,7 +419,7 @@ impl Image {
                 it.floor = it.floor.min(0);
             }
             MetadataRecord::ConfigRecord(it) if *it.name == *ADOPT => return None,
-            MetadataRecord::ConfigRecord(it) if custody::resource().is_named_by(it) => return None,
+            other if custody::is_stored_in(other) => return None,
             _ => {}
         }
         Some(record)
@@ -427,6 +427,7 @@ impl Image {
 
     pub(crate) fn set_spaces(&mut self, record: &OttlaBucketRecord) {
         self.spaces = Some(Spaces::from_record(record));
+        self.read_custody_settings();
     }
 
     pub(crate) fn set_head(&mut self, record: &OttlaHeadRecord) -> Result<(), ImageError> {

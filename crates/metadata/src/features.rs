@@ -21,8 +21,8 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// Level 2 tells producers to use a new epoch for each transaction (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// Level 1 lets the log have the heads of tiered partitions. Only a node with a bucket supports it, and
-/// the first tiered topic raises it.
+/// Level 1 lets the log have the heads of tiered partitions. Level 2 adds the record of the custody. Only a node with a
+/// bucket supports it, and the first tiered topic raises it.
 pub const OBJECTS_VERSION: &str = "ottla.objects.version";
 
 /// Level 1 lets the log have links, and topics that a link has sealed. Level 2 adds recovery points, discarded
@@ -83,7 +83,7 @@ const ALL: &[SupportedFeature] = &{
     let mut all = [links; SUPPORTED.len() + 2];
     let (middle, last) = all.split_at_mut(1).1.split_at_mut(SUPPORTED.len());
     middle.copy_from_slice(SUPPORTED);
-    (last[0].name, last[0].level_max) = (OBJECTS_VERSION, 1);
+    (last[0].name, last[0].level_max) = (OBJECTS_VERSION, crate::custody::LEVEL);
     all
 };
 

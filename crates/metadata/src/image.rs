@@ -14,6 +14,7 @@ use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::configs::topic::TopicConfig;
 use crate::configs::{AGREED_KEYS, Value};
 use crate::controller::ControllerRegistration;
+use crate::custody::Custody;
 use crate::links::Links;
 use crate::names;
 use crate::security_image::SecurityImage;
@@ -41,6 +42,7 @@ pub struct Image {
     pub(crate) next_producer_id: i64,
     pub(crate) security: SecurityImage,
     pub(crate) spaces: Option<Spaces>,
+    pub(crate) custody: Arc<Custody>,
     pub(crate) links: Links,
     pub(crate) transaction: Option<Transaction>,
 
@@ -78,6 +80,7 @@ impl Image {
             next_producer_id: 0,
             security: SecurityImage::default(),
             spaces: None,
+            custody: Arc::default(),
             links: Links::default(),
             controllers: SharedMap::default(),
             transaction: None,

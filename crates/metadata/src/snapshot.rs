@@ -48,6 +48,7 @@ impl Image {
             .chain(configs)
             .chain(topics)
             .chain(self.spaces().map(|it| it.to_record().into()))
+            .chain(self.custody_record())
             .chain(self.heads().map(|(id, head)| head.to_record(id).into()))
             .chain(self.link_records())
             .chain(producer_ids)

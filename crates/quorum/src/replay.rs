@@ -206,7 +206,9 @@ pub(crate) fn check_features(image: &Image, own: &[SupportedFeature]) -> Result<
         .iter()
         .find(|(name, level)| !supports(own, name, **level))
     {
-        Some((name, 1)) if **name == *OBJECTS_VERSION => Err(QuorumError::NoBucket),
+        Some((name, 1..=metadata::custody::LEVEL)) if **name == *OBJECTS_VERSION => {
+            Err(QuorumError::NoBucket)
+        }
         Some((name, level)) => Err(QuorumError::TooOld {
             feature: name.to_string(),
             level: *level,

@@ -73,7 +73,7 @@ pub use self::task::sample::{LogSample, ReplicaSample, TierSample};
 pub use self::tiers::receipts::Standing;
 pub use self::tiers::repair::{Repair, RepairError, Unreadable};
 pub use self::tiers::replica::Backlog;
-pub use self::tiers::{Tiers, UploadStatus, Uploads};
+pub use self::tiers::{Flushed, Tiers, UploadStatus, Uploads};
 pub use self::write::copies::{Copied, CopyOrder, CopyState};
 pub use self::write::first_batches::{self, FirstBatches};
 pub use self::write::policy;

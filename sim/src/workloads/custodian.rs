@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use broker::findings::{BUCKET, BucketStatus};
-use client::admin::{ConfigChange, Resource, ResourceKind};
+use client::admin::Resource;
 use client::{Admin, TopicPartition as Place};
-use metadata::custody::{CLAIM, COMMAND, Doubt};
+use metadata::custody::{Command, Doubt};
 use protocol::Str;
 use types::TopicPartition;
 use world::SimEnv;
@@ -70,15 +70,9 @@ async fn claim(client: &Client, admin: &mut Admin<SimEnv>) {
         waited_ms += POLL_MS;
     }
     client.history.lock().claims();
-    let all_brokers = Resource {
-        kind: ResourceKind::Broker,
-        name: Str::new(),
-    };
-    let change = (COMMAND.to_owned(), ConfigChange::Set(CLAIM.to_owned()));
-    let changes = [(all_brokers, vec![change])];
     while let Some(doubt) = doubt() {
         if doubt != Doubt::Claimed
-            && let Err(error) = admin.alter_configs(&changes, false).await
+            && let Err(error) = admin.alter_bucket(Command::Claim as i8).await
         {
             client.judge(&error);
         }

@@ -1,6 +1,4 @@
-//! DeleteRecords (key 21): advances the start of logs. With `ottla_repairs`, it replaces lost objects instead.
-
-mod repair;
+//! DeleteRecords (key 21): advances the start of logs.
 
 use env::Env;
 use flow::wait::rare_pause;
@@ -17,9 +15,6 @@ use crate::net::answer::Reply;
 needs!(DeleteRecordsRequest: Delete on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequest) -> Reply {
-    if request.ottla_repairs {
-        return repair::handle(call, request);
-    }
     let image = call.context.image();
     let mut response = DeleteRecordsResponse::default();
     let mut places = Vec::new();

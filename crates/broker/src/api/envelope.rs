@@ -46,7 +46,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest)
             DescribeQuorumRequest AddRaftVoterRequest RemoveRaftVoterRequest CreateAclsRequest
             DeleteAclsRequest AlterUserScramCredentialsRequest AlterClientQuotasRequest
             CreateDelegationTokenRequest RenewDelegationTokenRequest ExpireDelegationTokenRequest
-            UnregisterControllerRequest OttlaAlterLinkRequest
+            UnregisterControllerRequest OttlaAlterLinkRequest OttlaAlterBucketRequest
         }
     }
     call.to

@@ -7,6 +7,7 @@ mod addresses;
 pub(crate) mod alter_configs;
 pub(crate) mod api_versions;
 mod ask_owners;
+pub(crate) mod bucket;
 
 pub(crate) mod cluster_admin;
 pub(crate) mod consumer_groups;

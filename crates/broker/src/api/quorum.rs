@@ -111,5 +111,6 @@ with_error! {
     BrokerRegistrationResponse BrokerHeartbeatResponse ControllerRegistrationResponse
     AlterPartitionResponse AllocateProducerIdsResponse AssignReplicasToDirsResponse
     CreateDelegationTokenResponse RenewDelegationTokenResponse ExpireDelegationTokenResponse
-    DescribeDelegationTokenResponse OttlaAlterLinkResponse OttlaInspectLinkResponse OttlaNoteLinkResponse
+    DescribeDelegationTokenResponse OttlaAlterBucketResponse
+    OttlaAlterLinkResponse OttlaInspectLinkResponse OttlaNoteLinkResponse
 }

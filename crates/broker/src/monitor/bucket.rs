@@ -39,6 +39,8 @@ pub struct BucketStatus {
     /// How often an operator has asked for a flush, and after how many of those the metadata were uploaded.
     #[serde(default)]
     pub flushes: (i64, i64),
+    /// After how many of those this broker has uploaded its schemas, defaults and positions. `None` from an older one.
+    pub flushed: Option<i64>,
 }
 
 /// The requests of one kind.
@@ -67,13 +69,15 @@ pub(super) fn status<E: Env>(context: &Context<E>) -> Option<BucketStatus> {
     let stuck = (uploads.stuck.into_iter())
         .map(|(id, why)| (format!("{}:{}", id.topic_id, id.partition.0), why));
     let url = context.config.static_configs.get("ottla.objects.url");
-    let custody = context.image().custody();
+    let image = context.image();
+    let custody = image.custody();
     let doubts = custody.doubts.iter();
     Some(BucketStatus {
         doubts: (doubts.map(|(space, it)| (folder_of(*space), it.name().to_owned()))).collect(),
         locked_object: readings.locked,
         has_heir: readings.has_heir,
         flushes: (custody.flushes_asked, custody.flushes_done),
+        flushed: Some(tiers.flushed.all()),
         url: url.cloned().unwrap_or_default(),
         requests: requests.collect(),
         deleted_objects: readings.deleted_objects,

@@ -167,6 +167,8 @@ apis! {
     OttlaNoteLinkRequest 0..=0, 16 * MIB => quorum::controller;
     OttlaApplyLinkRequest 0..=0, 16 * MIB => links::apply;
     OttlaInspectLinkRequest 0..=0, 16 * MIB => links::inspect;
+    OttlaAlterBucketRequest 0..=0, 4 * KIB => bucket::alter;
+    OttlaRepairObjectsRequest 0..=0, MIB => bucket::repair;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

@@ -93,7 +93,7 @@ impl BucketTasks {
         });
         tasks.spawn(
             "bucket-offsets",
-            positions::upload_often(context.clone(), self.tiers.cache.bucket.clone()),
+            positions::upload_often(context.clone(), self.tiers.clone()),
         );
         let (node, tiers) = (context.clone(), self.tiers.clone());
         tasks.spawn("bucket-buffer", async move {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use env::{Clock, Entropy, Env};
 use flow::wait::{pause, within};
@@ -11,7 +12,7 @@ use metadata::Image;
 use metadata::custody::Doubt;
 use protocol::Str;
 use rand_core::Rng;
-use shard::ReplicaSample;
+use shard::{ReplicaSample, Tiers};
 use share::ShareKey;
 use share::coordinator::{NO_START, Summarize};
 use tier::Bucket;
@@ -48,7 +49,8 @@ struct Groups {
 ///
 /// A group without a position would begin at the end of its topics after a restore. So a new one does not wait
 /// for the next interval.
-pub(super) async fn upload_often<E: Env>(context: Arc<Context<E>>, bucket: Arc<Bucket>) {
+pub(super) async fn upload_often<E: Env>(context: Arc<Context<E>>, tiers: Arc<Tiers>) {
+    let (bucket, flushed) = (&tiers.cache.bucket, &tiers.flushed.positions);
     let (env, mut random) = (&context.env, context.env.entropy().stream("offsets", 0));
     let (clock, mut uploaded) = (env.clock(), BTreeMap::new());
     let (mut last, mut rests_until, mut flushes_seen) = (clock.mono(), clock.mono(), 0);
@@ -57,6 +59,7 @@ pub(super) async fn upload_often<E: Env>(context: Arc<Context<E>>, bucket: Arc<B
         let (image, began) = (context.image(), clock.mono());
         let flushes = image.custody().flushes_asked;
         let is_due = std::mem::replace(&mut flushes_seen, flushes) != flushes
+            || (flushed.load(Relaxed) < flushes && began >= rests_until)
             || began >= last.after_ms(image.broker_config().objects.snapshot_interval_ms);
         let Some(space) = space_of(&image).filter(|_| is_due || began >= rests_until) else {
             continue;
@@ -77,10 +80,13 @@ pub(super) async fn upload_often<E: Env>(context: Arc<Context<E>>, bucket: Arc<B
         }
         let asked = groups.share_keys.len();
         let positions = positions(&context, groups, is_due).await;
-        if put(&context, &bucket, (space, random.next_u64()), &positions).await
+        if put(&context, bucket, (space, random.next_u64()), &positions).await
             && (is_due || positions.shared.len() == asked)
         {
             uploaded = sizes;
+            if is_due {
+                flushed.store(flushes, Relaxed);
+            }
         } else {
             rests_until = rests_until.max(clock.mono().after_ms(RETRY_MS));
         }

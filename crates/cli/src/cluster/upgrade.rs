@@ -8,6 +8,7 @@ use anyhow::Result;
 use clap::Args;
 use client::Admin;
 use env_tokio::TokioEnv;
+use metadata::features::{WITH_BUCKET, starts_with_use};
 use types::ErrorCode;
 
 /// Switch on the features of this version, after all nodes run it.
@@ -47,8 +48,9 @@ pub(super) async fn run(
     admin.describe_cluster(false).await.map_err(failed)?;
     let versions = admin.api_versions().await.map_err(failed)?;
     let now = |name: &str| versions.features().get(name).copied().unwrap_or(0);
-    let mut levels: Vec<_> = metadata::features::SUPPORTED
+    let mut levels: Vec<_> = WITH_BUCKET
         .iter()
+        .filter(|it| !starts_with_use(it.name) || now(it.name) > 0)
         .map(|it| (it.name, it.level_max))
         .collect();
     levels.retain(|(name, level)| now(name) < *level);

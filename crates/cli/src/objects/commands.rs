@@ -12,10 +12,10 @@ use anyhow::{Result, bail};
 use broker::findings::BucketStatus;
 use clap::Args;
 use client::Isolation::{ReadCommitted, ReadUncommitted};
-use client::admin::{ConfigChange, Resource, ResourceKind};
+use client::admin::Resource;
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
-use metadata::custody::{CLAIM, COMMAND, Doubt, FLUSH};
+use metadata::custody::{Command, Doubt};
 use protocol::Str;
 use tokio::time::Instant;
 
@@ -91,7 +91,7 @@ pub(super) fn flush(args: &Flush, output: Output) -> Result<Exit> {
         let ends = offsets(admin, partitions.iter(), (OffsetSpec::Latest, ReadCommitted)).await?;
         let (mut left, mut progress_at) = (waiting(admin, &ends).await?, Instant::now());
         let records = left.values().sum();
-        command(admin, FLUSH).await?;
+        command(admin, Command::Flush).await?;
         while !left.is_empty() {
             if progress_at.elapsed() > timeout {
                 let names = Vec::from_iter(left.keys().map(ToString::to_string));
@@ -109,21 +109,8 @@ pub(super) fn flush(args: &Flush, output: Output) -> Result<Exit> {
             }
         }
         // The metadata that follow this command name the new chunks.
-        let (asked, began) = (
-            status(admin).await?.flushes.0.max(before.flushes.0 + 1),
-            Instant::now(),
-        );
-        command(admin, FLUSH).await?;
-        while !partitions.is_empty() && status(admin).await?.flushes.1 <= asked {
-            if began.elapsed() > timeout {
-                let what =
-                    "the records are uploaded, but the controller has not uploaded the metadata";
-                bail!(
-                    Failure::new(Exit::Failed, what).next("read the log of the active controller")
-                );
-            }
-            tokio::time::sleep(POLL).await;
-        }
+        let number = command(admin, Command::Flush).await?;
+        await_flush(admin, number, timeout).await?;
         let behind = waiting(admin, &all_ends).await?;
         let left = behind.values().sum();
         if left > 0 {
@@ -172,7 +159,7 @@ pub(super) fn claim(args: &Claim, output: Output) -> Result<Exit> {
             dry_run: args.consent.dry_run,
         };
         if args.consent.to(&plan, deadline).await? {
-            command(admin, CLAIM).await?;
+            command(admin, Command::Claim).await?;
             tell!("claimed; `ottla doctor cluster` shows when sweeps go on, or the doubt returns");
         }
         output::list(output, &Vec::from_iter(status.doubts.iter().map(row)))?;
@@ -180,17 +167,34 @@ pub(super) fn claim(args: &Claim, output: Output) -> Result<Exit> {
     })
 }
 
-async fn command(admin: &mut Admin<TokioEnv>, name: &str) -> Result<()> {
-    let all_brokers = Resource {
-        kind: ResourceKind::Broker,
-        name: Str::new(),
-    };
-    let change = (COMMAND.to_owned(), ConfigChange::Set(name.to_owned()));
-    let results = admin
-        .alter_configs(&[(all_brokers, vec![change])], false)
-        .await;
-    let result = results.and_then(|it| it.into_iter().try_for_each(|(_, it)| it));
-    Ok(result.map_err(|it| Failure::client(&format!("asking for a {name}"), &it))?)
+/// Returns the number of the last flush.
+async fn command(admin: &mut Admin<TokioEnv>, command: Command) -> Result<i64> {
+    let result = admin.alter_bucket(command as i8).await;
+    let doing = format!("asking for a {command:?}").to_lowercase();
+    Ok(result.map_err(|it| Failure::client(&doing, &it))?)
+}
+
+/// Waits until the bucket has all that a restore needs beside the records, as of the flush with this number.
+async fn await_flush(admin: &mut Admin<TokioEnv>, number: i64, timeout: Duration) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let all = statuses(admin).await?;
+        let late = (all.iter()).find(|(_, it)| it.flushed.is_some_and(|done| done < number));
+        let (lacking, node) = match late {
+            Some((id, _)) => (
+                "schemas and the positions of groups",
+                format!("broker {id}"),
+            ),
+            None if all.values().any(|it| it.flushes.1 >= number) => return Ok(()),
+            None => ("metadata", "the active controller".to_owned()),
+        };
+        if began.elapsed() > timeout {
+            let what =
+                format!("the records are uploaded, but {node} has not uploaded the {lacking}");
+            bail!(Failure::new(Exit::Failed, what).next(format!("read the log of {node}")));
+        }
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// That of the broker with the newest metadata.

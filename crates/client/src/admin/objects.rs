@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use env::Env;
-use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic, OttlaSkipped};
-use protocol::delete_records_response::DeleteRecordsPartitionResult;
-use protocol::{DeleteRecordsRequest, DeleteRecordsResponse};
-use types::ErrorCode;
+use protocol::ottla_repair_objects_request::{PartitionToRepair, SkippedOffsets};
+use protocol::ottla_repair_objects_response::RepairedPartition;
+use protocol::{
+    OttlaAlterBucketRequest, OttlaAlterBucketResponse, OttlaRepairObjectsRequest,
+    OttlaRepairObjectsResponse,
+};
 
 use super::Admin;
 use crate::cluster::{PerPartition, Repeat};
-use crate::metadata::by_topic;
 use crate::{Error, Result, TopicPartition};
 
 /// Records of a tiered partition that no object and no disk has.
@@ -27,6 +28,20 @@ pub struct Unreadable {
 }
 
 impl<E: Env> Admin<E> {
+    /// Gives the controller a command about the bucket, and returns the number of the last flush. To repeat one does no harm.
+    #[doc(hidden)]
+    pub async fn alter_bucket(&mut self, action: i8) -> Result<i64> {
+        let deadline = self.deadline();
+        let build = |_| OttlaAlterBucketRequest { action };
+        let check = |it: &OttlaAlterBucketResponse| {
+            Error::check(it.error_code, it.error_message.as_deref())
+        };
+        let response = self
+            .cluster
+            .call_any(Repeat::Always, deadline, build, check);
+        Ok(response.await.map_err(explained)?.flushes_asked)
+    }
+
     /// Lets the leaders check the objects of tiered partitions, and replace the lost ones whose records they find
     /// elsewhere. Lost records within the given offsets are given up. Returns the other lost ones.
     #[doc(hidden)]
@@ -37,52 +52,53 @@ impl<E: Env> Admin<E> {
     ) -> BTreeMap<TopicPartition, Result<Vec<Unreadable>>> {
         let (deadline, timeout) = (self.deadline(), self.cluster.options().timeout);
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        let partition =
-            |(partition_index, skipped): (i32, Vec<Range<i64>>)| DeleteRecordsPartition {
-                partition_index,
-                offset: 0,
-                ottla_skipped: Vec::from_iter(
-                    (skipped.into_iter()).map(|Range { start, end }| OttlaSkipped { start, end }),
-                ),
-            };
+        let partition = |(at, skipped): (TopicPartition, Vec<Range<i64>>)| PartitionToRepair {
+            topic: at.topic,
+            partition: at.partition,
+            skipped: Vec::from_iter(
+                (skipped.into_iter()).map(|Range { start, end }| SkippedOffsets { start, end }),
+            ),
+        };
         let how = PerPartition {
-            version_min: 2,
+            version_min: 0,
             repeat: Repeat::Always,
             takes_long: true,
-            build: |_, items| DeleteRecordsRequest {
+            build: |_, items: Vec<_>| OttlaRepairObjectsRequest {
+                partitions: items.into_iter().map(partition).collect(),
+                reads_records,
                 timeout_ms,
-                topics: Vec::from_iter(by_topic(items).into_iter().map(|(name, partitions)| {
-                    let partitions = partitions.into_iter().map(partition).collect();
-                    DeleteRecordsTopic { name, partitions }
-                })),
-                ottla_repairs: true,
-                ottla_reads_records: reads_records,
             },
-            split: |response: DeleteRecordsResponse| {
-                let mut results = Vec::new();
-                for topic in response.topics {
-                    for it in topic.partitions {
-                        let at = TopicPartition::new(topic.name.detached(), it.partition_index);
-                        results.push((at, unreadable(it)));
-                    }
-                }
-                results
+            split: |response: OttlaRepairObjectsResponse| {
+                let at =
+                    |it: &RepairedPartition| TopicPartition::new(it.topic.detached(), it.partition);
+                Vec::from_iter(
+                    response
+                        .partitions
+                        .into_iter()
+                        .map(|it| (at(&it), unreadable(it))),
+                )
             },
         };
-        self.cluster.per_partition(skipped, deadline, how).await
+        let results = self.cluster.per_partition(skipped, deadline, how).await;
+        (results
+            .into_iter()
+            .map(|(at, it)| (at, it.map_err(explained))))
+        .collect()
     }
 }
 
-fn unreadable(result: DeleteRecordsPartitionResult) -> Result<Vec<Unreadable>> {
-    let message = Some(&*result.ottla_error_message).filter(|it| !it.is_empty());
-    Error::check(result.error_code, message)?;
-    if !result.ottla_is_repaired {
-        Error::check(
-            ErrorCode::UNSUPPORTED_VERSION.0,
-            Some("the leader cannot check objects"),
-        )?;
+fn explained(error: Error) -> Error {
+    match error {
+        Error::Unsupported { peer, .. } => Error::Invalid(format!(
+            "{peer} has no bucket, or runs another version of Ottla than this program"
+        )),
+        other => other,
     }
-    let rows = result.ottla_unreadable.into_iter().map(|it| Unreadable {
+}
+
+fn unreadable(result: RepairedPartition) -> Result<Vec<Unreadable>> {
+    Error::check(result.error_code, result.error_message.as_deref())?;
+    let rows = result.unreadable.into_iter().map(|it| Unreadable {
         offsets: it.start..it.end,
         reason: it.reason.to_string(),
         is_archived: it.is_archived,

@@ -44,7 +44,13 @@ impl Versions {
     /// The first and last supported version of `api`.
     #[must_use]
     pub fn range(&self, api: ApiKey) -> Option<(i16, i16)> {
-        self.ranges.get(&api).copied()
+        match api {
+            // ApiVersions does not list these.
+            ApiKey::OTTLA_ALTER_BUCKET | ApiKey::OTTLA_REPAIR_OBJECTS => {
+                (self.supported_level("ottla.objects.version") >= 2).then_some((0, 0))
+            }
+            _ => self.ranges.get(&api).copied(),
+        }
     }
 
     /// All supported APIs with their first and last version.

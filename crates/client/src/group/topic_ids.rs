@@ -81,7 +81,8 @@ impl<E: Env> Cluster<E> {
         };
         match offsets.keys().find(is_gone) {
             Some(at) => {
-                let text = format!("The topic of {at} was deleted, so its offset is not committed.");
+                let text =
+                    format!("The topic of {at} was deleted, so its offset is not committed.");
                 Err(Error::server_with(ErrorCode::UNKNOWN_TOPIC_ID, Some(&text)))
             }
             None => Ok(()),

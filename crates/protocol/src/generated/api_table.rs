@@ -197,6 +197,10 @@ impl ApiKey {
     pub const OTTLA_APPLY_LINK: ApiKey = ApiKey(1003);
     /// OttlaInspectLink, versions 0.
     pub const OTTLA_INSPECT_LINK: ApiKey = ApiKey(1004);
+    /// OttlaAlterBucket, versions 0.
+    pub const OTTLA_ALTER_BUCKET: ApiKey = ApiKey(1005);
+    /// OttlaRepairObjects, versions 0.
+    pub const OTTLA_REPAIR_OBJECTS: ApiKey = ApiKey(1006);
 }
 
 /// All APIs that are not retired, by key.
@@ -1059,6 +1063,24 @@ pub static API_TABLE: &[ApiInfo] = &[
     ApiInfo {
         key: ApiKey::OTTLA_INSPECT_LINK,
         name: "OttlaInspectLink",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: true,
+        controller: false,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_ALTER_BUCKET,
+        name: "OttlaAlterBucket",
+        versions: (0, 0),
+        latest_version_unstable: false,
+        flexible_from: 0,
+        broker: true,
+        controller: false,
+    },
+    ApiInfo {
+        key: ApiKey::OTTLA_REPAIR_OBJECTS,
+        name: "OttlaRepairObjects",
         versions: (0, 0),
         latest_version_unstable: false,
         flexible_from: 0,

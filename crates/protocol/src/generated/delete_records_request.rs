@@ -11,10 +11,6 @@ pub struct DeleteRecordsRequest {
     pub topics: Vec<DeleteRecordsTopic>,
     /// `int32`, in versions 0+.
     pub timeout_ms: i32,
-    /// `bool`, in versions 2+; tag 10000.
-    pub ottla_repairs: bool,
-    /// `bool`, in versions 2+; tag 10001.
-    pub ottla_reads_records: bool,
 }
 
 impl Message for DeleteRecordsRequest {
@@ -27,24 +23,10 @@ impl Message for DeleteRecordsRequest {
         let flexible = version == 2;
         let topics = r.structs(flexible, 3, version, DeleteRecordsTopic::decode)?;
         let timeout_ms = r.i32()?;
-        let mut ottla_repairs = false;
-        let mut ottla_reads_records = false;
         if flexible {
-            let mut tags = r.tags()?;
-            while let Some(tag) = tags.next(r)? {
-                match tag {
-                    10000 => ottla_repairs = r.bool()?,
-                    10001 => ottla_reads_records = r.bool()?,
-                    _ => r.skip_tag(),
-                }
-            }
+            r.skip_tags()?;
         }
-        Ok(Self {
-            topics,
-            timeout_ms,
-            ottla_repairs,
-            ottla_reads_records,
-        })
+        Ok(Self { topics, timeout_ms })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -52,32 +34,8 @@ impl Message for DeleteRecordsRequest {
         let flexible = version == 2;
         w.structs(&self.topics, flexible, version, DeleteRecordsTopic::encode)?;
         w.i32(self.timeout_ms);
-        if version != 2 && self.ottla_repairs {
-            return Err(EncodeError::not_in_version(
-                "DeleteRecordsRequest.ottla_repairs",
-                version,
-            ));
-        }
-        if version != 2 && self.ottla_reads_records {
-            return Err(EncodeError::not_in_version(
-                "DeleteRecordsRequest.ottla_reads_records",
-                version,
-            ));
-        }
         if flexible {
-            let has_ottla_repairs = self.ottla_repairs;
-            let has_ottla_reads_records = self.ottla_reads_records;
-            w.uvarint(u32::from(has_ottla_repairs) + u32::from(has_ottla_reads_records));
-            if has_ottla_repairs {
-                let mark = w.begin_tag(10000);
-                w.bool(self.ottla_repairs);
-                w.end_tag(mark)?;
-            }
-            if has_ottla_reads_records {
-                let mark = w.begin_tag(10001);
-                w.bool(self.ottla_reads_records);
-                w.end_tag(mark)?;
-            }
+            w.uvarint(0);
         }
         Ok(())
     }
@@ -126,8 +84,6 @@ pub struct DeleteRecordsPartition {
     pub partition_index: i32,
     /// `int64`, in versions 0+.
     pub offset: i64,
-    /// `[]OttlaSkipped`, in versions 2+; tag 10000.
-    pub ottla_skipped: Vec<OttlaSkipped>,
 }
 
 impl DeleteRecordsPartition {
@@ -135,20 +91,12 @@ impl DeleteRecordsPartition {
         let flexible = version == 2;
         let partition_index = r.i32()?;
         let offset = r.i64()?;
-        let mut ottla_skipped = Vec::new();
         if flexible {
-            let mut tags = r.tags()?;
-            while let Some(tag) = tags.next(r)? {
-                match tag {
-                    10000 => ottla_skipped = r.structs(true, 17, version, OttlaSkipped::decode)?,
-                    _ => r.skip_tag(),
-                }
-            }
+            r.skip_tags()?;
         }
         Ok(Self {
             partition_index,
             offset,
-            ottla_skipped,
         })
     }
 
@@ -156,46 +104,9 @@ impl DeleteRecordsPartition {
         let flexible = version == 2;
         w.i32(self.partition_index);
         w.i64(self.offset);
-        if version != 2 && !self.ottla_skipped.is_empty() {
-            return Err(EncodeError::not_in_version(
-                "DeleteRecordsPartition.ottla_skipped",
-                version,
-            ));
-        }
         if flexible {
-            let has_ottla_skipped = !self.ottla_skipped.is_empty();
-            w.uvarint(u32::from(has_ottla_skipped));
-            if has_ottla_skipped {
-                let mark = w.begin_tag(10000);
-                w.structs(&self.ottla_skipped, true, version, OttlaSkipped::encode)?;
-                w.end_tag(mark)?;
-            }
+            w.uvarint(0);
         }
-        Ok(())
-    }
-}
-
-/// Part of [`DeleteRecordsRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct OttlaSkipped {
-    /// `int64`, in versions 2+.
-    pub start: i64,
-    /// `int64`, in versions 2+.
-    pub end: i64,
-}
-
-impl OttlaSkipped {
-    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let start = r.i64()?;
-        let end = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { start, end })
-    }
-
-    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        w.i64(self.start);
-        w.i64(self.end);
-        w.uvarint(0);
         Ok(())
     }
 }

@@ -94,12 +94,6 @@ pub struct DeleteRecordsPartitionResult {
     pub low_watermark: i64,
     /// `int16`, in versions 0+.
     pub error_code: i16,
-    /// `bool`, in versions 2+; tag 10000; left out of versions that lack it.
-    pub ottla_is_repaired: bool,
-    /// `[]OttlaUnreadable`, in versions 2+; tag 10001; left out of versions that lack it.
-    pub ottla_unreadable: Vec<OttlaUnreadable>,
-    /// `string`, in versions 2+; tag 10002; left out of versions that lack it.
-    pub ottla_error_message: Str,
 }
 
 impl DeleteRecordsPartitionResult {
@@ -108,29 +102,13 @@ impl DeleteRecordsPartitionResult {
         let partition_index = r.i32()?;
         let low_watermark = r.i64()?;
         let error_code = r.i16()?;
-        let mut ottla_is_repaired = false;
-        let mut ottla_unreadable = Vec::new();
-        let mut ottla_error_message = Str::new();
         if flexible {
-            let mut tags = r.tags()?;
-            while let Some(tag) = tags.next(r)? {
-                match tag {
-                    10000 => ottla_is_repaired = r.bool()?,
-                    10001 => {
-                        ottla_unreadable = r.structs(true, 19, version, OttlaUnreadable::decode)?
-                    }
-                    10002 => ottla_error_message = r.str(true)?,
-                    _ => r.skip_tag(),
-                }
-            }
+            r.skip_tags()?;
         }
         Ok(Self {
             partition_index,
             low_watermark,
             error_code,
-            ottla_is_repaired,
-            ottla_unreadable,
-            ottla_error_message,
         })
     }
 
@@ -140,77 +118,8 @@ impl DeleteRecordsPartitionResult {
         w.i64(self.low_watermark);
         w.i16(self.error_code);
         if flexible {
-            let has_ottla_is_repaired = self.ottla_is_repaired;
-            let has_ottla_unreadable = !self.ottla_unreadable.is_empty();
-            let has_ottla_error_message = !self.ottla_error_message.is_empty();
-            w.uvarint(
-                u32::from(has_ottla_is_repaired)
-                    + u32::from(has_ottla_unreadable)
-                    + u32::from(has_ottla_error_message),
-            );
-            if has_ottla_is_repaired {
-                let mark = w.begin_tag(10000);
-                w.bool(self.ottla_is_repaired);
-                w.end_tag(mark)?;
-            }
-            if has_ottla_unreadable {
-                let mark = w.begin_tag(10001);
-                w.structs(
-                    &self.ottla_unreadable,
-                    true,
-                    version,
-                    OttlaUnreadable::encode,
-                )?;
-                w.end_tag(mark)?;
-            }
-            if has_ottla_error_message {
-                let mark = w.begin_tag(10002);
-                w.str(
-                    &self.ottla_error_message,
-                    true,
-                    "DeleteRecordsPartitionResult.ottla_error_message",
-                )?;
-                w.end_tag(mark)?;
-            }
+            w.uvarint(0);
         }
-        Ok(())
-    }
-}
-
-/// Part of [`DeleteRecordsResponse`].
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct OttlaUnreadable {
-    /// `int64`, in versions 2+.
-    pub start: i64,
-    /// `int64`, in versions 2+.
-    pub end: i64,
-    /// `string`, in versions 2+.
-    pub reason: Str,
-    /// `bool`, in versions 2+.
-    pub is_archived: bool,
-}
-
-impl OttlaUnreadable {
-    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let start = r.i64()?;
-        let end = r.i64()?;
-        let reason = r.str(true)?;
-        let is_archived = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self {
-            start,
-            end,
-            reason,
-            is_archived,
-        })
-    }
-
-    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        w.i64(self.start);
-        w.i64(self.end);
-        w.str(&self.reason, true, "OttlaUnreadable.reason")?;
-        w.bool(self.is_archived);
-        w.uvarint(0);
         Ok(())
     }
 }

@@ -79,6 +79,8 @@ pub enum MetadataRecord {
     OttlaLinkItemRecord(OttlaLinkItemRecord),
     /// Type 10006.
     OttlaLinkPointRecord(OttlaLinkPointRecord),
+    /// Type 10007.
+    OttlaCustodyRecord(OttlaCustodyRecord),
 }
 
 impl MetadataRecord {
@@ -120,6 +122,7 @@ impl MetadataRecord {
             MetadataRecord::OttlaLinkedPartitionRecord(_) => 10004,
             MetadataRecord::OttlaLinkItemRecord(_) => 10005,
             MetadataRecord::OttlaLinkPointRecord(_) => 10006,
+            MetadataRecord::OttlaCustodyRecord(_) => 10007,
         }
     }
 
@@ -169,6 +172,7 @@ impl MetadataRecord {
             MetadataRecord::OttlaLinkedPartitionRecord(_) => OttlaLinkedPartitionRecord::VERSIONS.1,
             MetadataRecord::OttlaLinkItemRecord(_) => OttlaLinkItemRecord::VERSIONS.1,
             MetadataRecord::OttlaLinkPointRecord(_) => OttlaLinkPointRecord::VERSIONS.1,
+            MetadataRecord::OttlaCustodyRecord(_) => OttlaCustodyRecord::VERSIONS.1,
         }
     }
 
@@ -255,6 +259,9 @@ impl MetadataRecord {
             10006 => {
                 MetadataRecord::OttlaLinkPointRecord(OttlaLinkPointRecord::decode(&mut r, version)?)
             }
+            10007 => {
+                MetadataRecord::OttlaCustodyRecord(OttlaCustodyRecord::decode(&mut r, version)?)
+            }
             _ => return Err(DecodeError::UnknownRecordType(api_key)),
         };
         r.expect_end()?;
@@ -304,6 +311,7 @@ impl MetadataRecord {
             MetadataRecord::OttlaLinkedPartitionRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::OttlaLinkItemRecord(m) => m.encode(&mut w, version)?,
             MetadataRecord::OttlaLinkPointRecord(m) => m.encode(&mut w, version)?,
+            MetadataRecord::OttlaCustodyRecord(m) => m.encode(&mut w, version)?,
         }
         Ok(w.into_bytes())
     }
@@ -510,5 +518,11 @@ impl From<OttlaLinkItemRecord> for MetadataRecord {
 impl From<OttlaLinkPointRecord> for MetadataRecord {
     fn from(record: OttlaLinkPointRecord) -> Self {
         MetadataRecord::OttlaLinkPointRecord(record)
+    }
+}
+
+impl From<OttlaCustodyRecord> for MetadataRecord {
+    fn from(record: OttlaCustodyRecord) -> Self {
+        MetadataRecord::OttlaCustodyRecord(record)
     }
 }

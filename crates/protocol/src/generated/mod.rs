@@ -179,11 +179,14 @@ pub mod offset_fetch_request;
 pub mod offset_fetch_response;
 pub mod offset_for_leader_epoch_request;
 pub mod offset_for_leader_epoch_response;
+pub mod ottla_alter_bucket_request;
+pub mod ottla_alter_bucket_response;
 pub mod ottla_alter_link_request;
 pub mod ottla_alter_link_response;
 pub mod ottla_apply_link_request;
 pub mod ottla_apply_link_response;
 pub mod ottla_bucket_record;
+pub mod ottla_custody_record;
 pub mod ottla_describe_links_request;
 pub mod ottla_describe_links_response;
 pub mod ottla_head_record;
@@ -196,6 +199,8 @@ pub mod ottla_linked_partition_record;
 pub mod ottla_linked_topic_record;
 pub mod ottla_note_link_request;
 pub mod ottla_note_link_response;
+pub mod ottla_repair_objects_request;
+pub mod ottla_repair_objects_response;
 pub mod partition_change_record;
 pub mod partition_record;
 pub mod produce_request;
@@ -480,11 +485,14 @@ pub use offset_fetch_request::OffsetFetchRequest;
 pub use offset_fetch_response::OffsetFetchResponse;
 pub use offset_for_leader_epoch_request::OffsetForLeaderEpochRequest;
 pub use offset_for_leader_epoch_response::OffsetForLeaderEpochResponse;
+pub use ottla_alter_bucket_request::OttlaAlterBucketRequest;
+pub use ottla_alter_bucket_response::OttlaAlterBucketResponse;
 pub use ottla_alter_link_request::OttlaAlterLinkRequest;
 pub use ottla_alter_link_response::OttlaAlterLinkResponse;
 pub use ottla_apply_link_request::OttlaApplyLinkRequest;
 pub use ottla_apply_link_response::OttlaApplyLinkResponse;
 pub use ottla_bucket_record::OttlaBucketRecord;
+pub use ottla_custody_record::OttlaCustodyRecord;
 pub use ottla_describe_links_request::OttlaDescribeLinksRequest;
 pub use ottla_describe_links_response::OttlaDescribeLinksResponse;
 pub use ottla_head_record::OttlaHeadRecord;
@@ -497,6 +505,8 @@ pub use ottla_linked_partition_record::OttlaLinkedPartitionRecord;
 pub use ottla_linked_topic_record::OttlaLinkedTopicRecord;
 pub use ottla_note_link_request::OttlaNoteLinkRequest;
 pub use ottla_note_link_response::OttlaNoteLinkResponse;
+pub use ottla_repair_objects_request::OttlaRepairObjectsRequest;
+pub use ottla_repair_objects_response::OttlaRepairObjectsResponse;
 pub use partition_change_record::PartitionChangeRecord;
 pub use partition_record::PartitionRecord;
 pub use produce_request::ProduceRequest;
@@ -751,6 +761,8 @@ macro_rules! with_all_messages {
         OffsetFetchResponse
         OffsetForLeaderEpochRequest
         OffsetForLeaderEpochResponse
+        OttlaAlterBucketRequest
+        OttlaAlterBucketResponse
         OttlaAlterLinkRequest
         OttlaAlterLinkResponse
         OttlaApplyLinkRequest
@@ -761,6 +773,8 @@ macro_rules! with_all_messages {
         OttlaInspectLinkResponse
         OttlaNoteLinkRequest
         OttlaNoteLinkResponse
+        OttlaRepairObjectsRequest
+        OttlaRepairObjectsResponse
         ProduceRequest
         ProduceResponse
         PushTelemetryRequest
@@ -871,6 +885,7 @@ macro_rules! with_all_messages {
         FenceBrokerRecord
         NoOpRecord
         OttlaBucketRecord
+        OttlaCustodyRecord
         OttlaHeadRecord
         OttlaLinkItemRecord
         OttlaLinkPointRecord

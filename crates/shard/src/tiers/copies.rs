@@ -4,6 +4,8 @@
 //! The schemas go up at once, even if their topic is tiered, because a diskless record that names one does, too.
 
 use std::ops::Range;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use env::{Clock, Env};
@@ -30,6 +32,8 @@ const REST_BYTES_PER_MS: usize = 1_000;
 pub(super) struct Copies<'a, E: Env> {
     uploader: &'a Uploader<'a, E>,
     uploaded: Mutex<Uploaded>,
+    /// The last flush of the operator after which all was uploaded.
+    flushed: &'a AtomicI64,
 }
 
 /// Each with the time of its upload.
@@ -41,10 +45,11 @@ struct Uploaded {
 }
 
 impl<'a, E: Env> Copies<'a, E> {
-    pub fn new(uploader: &'a Uploader<'a, E>) -> Self {
+    pub fn new(uploader: &'a Uploader<'a, E>, flushed: &'a AtomicI64) -> Self {
         Copies {
             uploader,
             uploaded: Mutex::default(),
+            flushed,
         }
     }
 
@@ -63,11 +68,13 @@ impl<'a, E: Env> Copies<'a, E> {
         }
     }
 
-    /// Does nothing for a while after a large upload that has taken long, and after a slow failure.
+    /// Does nothing for a while after a large upload that has taken long, and after a slow failure. An operator's
+    /// flush ends that rest.
     pub async fn upload_unless_resting(&self) {
         let clock = self.uploader.env.clock();
         let began = clock.mono();
-        if !(self.uploaded.try_lock()).is_ok_and(|it| it.rests_until <= began) {
+        let is_asked = self.flushed.load(Relaxed) < self.image().custody().flushes_asked;
+        if !(self.uploaded.try_lock()).is_ok_and(|it| is_asked || it.rests_until <= began) {
             return;
         }
         let bytes = self.upload_changes().await;
@@ -110,6 +117,9 @@ impl<'a, E: Env> Copies<'a, E> {
                 return None;
             }
             uploaded.schemas = Some(((led, offsets.end), now));
+        }
+        if bytes.is_some() {
+            self.flushed.store(image.custody().flushes_asked, Relaxed);
         }
         bytes
     }

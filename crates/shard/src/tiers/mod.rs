@@ -30,6 +30,8 @@ mod rewrite;
 pub(crate) mod schedule;
 pub(crate) mod upload;
 
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use env::Env;
@@ -50,9 +52,24 @@ use crate::{Buffer, Reader, Shards};
 pub struct Tiers {
     pub cache: Arc<Cache>,
     pub buffer: Buffer,
+    pub flushed: Flushed,
     /// Needs no bound: each belongs to a request, and ends soon.
     orders: mpsc::UnboundedSender<Order>,
     status: Mutex<UploadStatus>,
+}
+
+/// After how many of the operator's flushes the node has uploaded each thing that a restore needs beside the records.
+#[derive(Debug, Default)]
+pub struct Flushed {
+    copies: AtomicI64,
+    pub positions: AtomicI64,
+}
+
+impl Flushed {
+    #[must_use]
+    pub fn all(&self) -> i64 {
+        self.copies.load(Relaxed).min(self.positions.load(Relaxed))
+    }
 }
 
 enum Order {
@@ -88,6 +105,7 @@ impl Tiers {
         let tiers = Arc::new(Tiers {
             cache,
             buffer,
+            flushed: Flushed::default(),
             orders: sender,
             status: Mutex::default(),
         });
@@ -150,7 +168,10 @@ impl Uploads {
             decompressed_bytes_max,
             throttle: Default::default(),
         };
-        let (copies, mut orders) = (Copies::new(&uploader), self.orders);
+        let (copies, mut orders) = (
+            Copies::new(&uploader, &self.tiers.flushed.copies),
+            self.orders,
+        );
         let receipts = Receipts::new(&uploader, &copies, &self.tiers.buffer);
         let carry_out = |order| -> BoxFuture<'_, ()> {
             match order {

@@ -81,7 +81,7 @@ impl<E: Env> Keeper<E> {
                      the bucket: stop one of the two clusters"
                 );
             }
-            let mut doubts = self.image().unwrap_or(image).custody().doubts;
+            let mut doubts = self.image().unwrap_or(image).custody().doubts.clone();
             doubts.retain(|_, it| *it != Doubt::Claimed);
             if !doubts.is_empty() && reminder.rings(self.env.clock().mono()) {
                 for (space, doubt) in doubts {
@@ -159,7 +159,7 @@ impl<E: Env> Keeper<E> {
         let heir = self.beat_as_heir(&image, key).await;
         let (before, mut flushes) = (state.custody(), 0);
         if !doubt.is_some_and(Doubt::hides_history) {
-            self.upload_snapshot(state).await?;
+            self.upload_snapshot(state.clone()).await?;
             flushes = before.flushes_asked;
         }
         if before.stored_end.is_none() || before.flushes_done < flushes {
@@ -282,8 +282,8 @@ impl<E: Env> Keeper<E> {
             _ => None,
         };
         let mut keys = self.bucket.list(&key::copies_of(space), is_ahead).await?;
-        keys.extend(own.foreign_snapshots(&custody).map(ToString::to_string));
-        keys.extend(own.foreign_heartbeats(&custody).map(ToString::to_string));
+        keys.extend(own.foreign_snapshots(custody).map(ToString::to_string));
+        keys.extend(own.foreign_heartbeats(custody).map(ToString::to_string));
         let mut kept = None;
         self.bucket.delete(&keys, &mut kept).await?;
         if let Some((key, error)) = kept {

@@ -136,7 +136,7 @@ impl<E: Env> Keeper<E> {
             self.bucket.meter.note_heir(term.heirs.shows_life());
         }
         term.own.begin_anew_unless(image.doubt());
-        let is_silent = (term.own).hear(std::slice::from_ref(own), &custody, now, interval_ms);
+        let is_silent = (term.own).hear(std::slice::from_ref(own), custody, now, interval_ms);
         let is_in_use = custody.doubts.values().any(|it| *it == Doubt::InUse);
         if earlier.is_empty() || is_in_use || !image.adopts_objects() {
             term.earlier = Silence::default();
@@ -144,7 +144,7 @@ impl<E: Env> Keeper<E> {
         }
         (
             is_silent,
-            term.earlier.hear(earlier, &custody, now, interval_ms),
+            term.earlier.hear(earlier, custody, now, interval_ms),
         )
     }
 }
@@ -262,7 +262,7 @@ impl Look {
     /// Whether the own space proves that these metadata are not its only history.
     pub fn has_other_history(&self, image: &Image) -> bool {
         let custody = image.custody();
-        self.foreign_heartbeats(&custody).any(|it| !it.is_marker)
+        self.foreign_heartbeats(custody).any(|it| !it.is_marker)
             || (self.snapshots.iter()).any(|it| it.end > image.position().0)
     }
 

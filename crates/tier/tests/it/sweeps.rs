@@ -8,12 +8,12 @@ use bytes::Bytes;
 use env::Env;
 use futures_util::future::BoxFuture;
 use metadata::bucket::{ADOPT, Head, IndexRef, ObjectId, Spaces};
-use metadata::custody::{self, Custody, Doubt, Note};
+use metadata::custody::{Custody, Doubt, Note};
 use metadata::{ConfigResource, Image, ResourceType};
 use ottla_tier::keeper::{Controller, Keeper};
 use ottla_tier::key::{Kind, ObjectKey};
 use ottla_tier::{Bucket, TierError, sweep};
-use protocol::{ConfigRecord, PartitionRecord, Str, TopicRecord};
+use protocol::{ConfigRecord, MetadataRecord, PartitionRecord, Str, TopicRecord};
 use types::{BrokerId, LeaderEpoch, NextOffset, PartitionIndex, TopicPartition, Uuid};
 use world::objects::{self, Access, BucketProfile};
 use world::{NodeId, Profile, SimEnv, World};
@@ -61,26 +61,27 @@ impl Log {
             name,
             value,
         };
+        self.apply(&record.into());
+    }
+
+    fn apply(&self, record: &MetadataRecord) {
         let mut image = self.0.lock().unwrap();
-        image.apply(&record.into()).unwrap();
+        image.apply(record).unwrap();
         let end = NextOffset(image.position().0.0 + 1);
         image.advance(end, LeaderEpoch(1));
     }
 
     fn change(&self, change: impl FnOnce(&mut Custody)) {
-        let (image, resource) = (self.now(), custody::resource());
-        let mut custody = image.custody();
+        let image = self.now();
+        let mut custody = image.custody().clone();
         change(&mut custody);
-        for key in image.configs(&resource).keys() {
-            self.set(&resource, key.clone(), None);
-        }
-        for (key, value) in custody.settings(image.spaces().unwrap().own) {
-            self.set(&resource, key, Some(value));
+        for record in image.custody_records(&custody) {
+            self.apply(&record);
         }
     }
 
     fn doubts(&self) -> Vec<Doubt> {
-        self.now().custody().doubts.into_values().collect()
+        self.now().custody().doubts.values().copied().collect()
     }
 }
 

@@ -24,7 +24,7 @@ routes! {
     IncrementalAlterConfigsRequest, UpdateFeaturesRequest, ElectLeadersRequest,
     AlterPartitionReassignmentsRequest, CreateAclsRequest, DeleteAclsRequest,
     AlterUserScramCredentialsRequest, AlterClientQuotasRequest,
-    UnregisterControllerRequest, OttlaAlterLinkRequest => Route::Write;
+    UnregisterControllerRequest, OttlaAlterLinkRequest, OttlaAlterBucketRequest => Route::Write;
 
     ListPartitionReassignmentsRequest => Route::Read;
 

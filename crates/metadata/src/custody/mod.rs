@@ -3,23 +3,16 @@
 //!
 //! The active controller commits each heartbeat here before it leaves it in the bucket. So **a heartbeat
 //! that these metadata do not know is from another history**, whatever the clocks say. That is a [`Doubt`].
-//!
-//! The facts are settings of [`resource`], which no request can name. Every version keeps such records.
+
+mod stored;
 
 use std::collections::BTreeMap;
 
-use protocol::Str;
 use types::{NextOffset, Uuid};
 
-use crate::configs::resolve::Configs;
-use crate::{ConfigResource, Image, ResourceType};
-
-/// An operator's command is a change of this key for all brokers. The key is never stored.
-pub const COMMAND: &str = "ottla.objects.command";
-/// The command that uploads all that waits.
-pub const FLUSH: &str = "flush";
-/// The command that ends all doubts.
-pub const CLAIM: &str = "claim";
+pub use self::stored::LEVEL;
+pub(crate) use self::stored::is_stored_in;
+use crate::Image;
 
 /// The heartbeats of so many controllers are remembered.
 const WRITERS_MAX: usize = 32;
@@ -39,21 +32,21 @@ pub struct Custody {
     pub flushes_done: i64,
 }
 
-/// Why the cluster deletes nothing in a space. Only an operator ends it.
+/// Why the cluster deletes nothing in a space. Only an operator ends it. The metadata log stores the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Doubt {
     /// Another history has begun to write to the cluster's own space.
-    Shared,
+    Shared = 0,
     /// The own space had another history when this controller came. The cluster uploads no metadata, so a
     /// restore still finds that one.
-    Behind,
+    Behind = 1,
     /// A restored cluster has taken the own space over. The cluster uploads nothing.
-    Adopted,
+    Adopted = 2,
     /// Another cluster uses an earlier space that this one was to adopt.
-    InUse,
+    InUse = 3,
     /// An operator has claimed the own space. The doubt ends when the other history has stayed silent, and
     /// its heartbeats and metadata are deleted.
-    Claimed,
+    Claimed = 4,
 }
 
 /// What the active controller has done or seen in the bucket.
@@ -76,21 +69,27 @@ pub enum Note {
     },
 }
 
-#[must_use]
-pub fn resource() -> ConfigResource {
-    ConfigResource::new(ResourceType::Broker, Str::from_static("bucket"))
+/// What an operator asks for. The numbers are the actions of OttlaAlterBucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// All nodes upload what waits.
+    Flush = 1,
+    /// Ends all doubts.
+    Claim = 2,
+}
+
+impl Command {
+    #[must_use]
+    pub fn of(action: i8) -> Option<Command> {
+        ([Command::Flush, Command::Claim].into_iter()).find(|it| *it as i8 == action)
+    }
 }
 
 impl Image {
     /// A restore and a recovery of the quorum begin a new space, and with it a new custody.
     #[must_use]
-    pub fn custody(&self) -> Custody {
-        let (settings, own) = (self.configs(&resource()), self.spaces().map(|it| it.own));
-        let space = settings.get("space").and_then(|it| it.parse().ok());
-        match space == own {
-            true => Custody::parse(settings),
-            false => Custody::default(),
-        }
+    pub fn custody(&self) -> &Custody {
+        &self.custody
     }
 
     /// The doubt about the cluster's own space.
@@ -158,49 +157,17 @@ impl Custody {
     pub fn adopt_again(&mut self) {
         self.doubts.retain(|_, it| *it != Doubt::InUse);
     }
-
-    /// The settings of [`resource`] in a cluster with the space `own`.
-    #[must_use]
-    pub fn settings(&self, own: Uuid) -> Configs {
-        let numbers = [
-            ("forgotten.end", self.forgotten_end.map(|it| it.0)),
-            ("stored.end", self.stored_end.map(|it| it.0)),
-            ("flushes.asked", Some(self.flushes_asked)),
-            ("flushes.done", Some(self.flushes_done)),
-        ];
-        let numbers = (numbers.into_iter())
-            .filter_map(|(key, number)| Some((key.to_owned(), number?.to_string())));
-        let writers = (self.writers.iter())
-            .map(|(nonce, end)| (format!("writer.{nonce}"), end.0.to_string()));
-        let doubts = (self.doubts.iter())
-            .map(|(space, doubt)| (format!("doubt.{space}"), doubt.name().to_owned()));
-        (numbers.chain(writers).chain(doubts))
-            .chain([("space".to_owned(), own.to_string())])
-            .map(|(key, value)| (key.into(), value.into()))
-            .collect()
-    }
-
-    fn parse(settings: &Configs) -> Custody {
-        let number = |key: &str| settings.get(key)?.parse::<i64>().ok();
-        let writer = |(key, end): (&Str, &Str)| {
-            let nonce = key.strip_prefix("writer.")?.parse().ok()?;
-            Some((nonce, NextOffset(end.parse().ok()?)))
-        };
-        let doubt = |(key, name): (&Str, &Str)| {
-            Some((key.strip_prefix("doubt.")?.parse().ok()?, Doubt::of(name)))
-        };
-        Custody {
-            writers: settings.iter().filter_map(writer).collect(),
-            forgotten_end: number("forgotten.end").map(NextOffset),
-            stored_end: number("stored.end").map(NextOffset),
-            doubts: settings.iter().filter_map(doubt).collect(),
-            flushes_asked: number("flushes.asked").unwrap_or(0),
-            flushes_done: number("flushes.done").unwrap_or(0),
-        }
-    }
 }
 
 impl Doubt {
+    const ALL: [Doubt; 5] = [
+        Doubt::Shared,
+        Doubt::Behind,
+        Doubt::Adopted,
+        Doubt::InUse,
+        Doubt::Claimed,
+    ];
+
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -212,11 +179,14 @@ impl Doubt {
         }
     }
 
-    /// A name of a later version is a doubt, too.
     #[must_use]
     pub fn of(name: &str) -> Doubt {
-        let others = [Doubt::Behind, Doubt::Adopted, Doubt::InUse, Doubt::Claimed];
-        (others.into_iter().find(|it| it.name() == name)).unwrap_or(Doubt::Shared)
+        Doubt::find(|it| it.name() == name)
+    }
+
+    /// A reason of a later version is a doubt, too.
+    fn find(is_it: impl Fn(Doubt) -> bool) -> Doubt {
+        (Doubt::ALL.into_iter().find(|it| is_it(*it))).unwrap_or(Doubt::Shared)
     }
 
     /// Whether the cluster keeps its metadata, offsets and schemas out of the bucket.
@@ -311,7 +281,6 @@ mod tests {
         };
         custody.take(heartbeat(7, 3));
         custody.take(note);
-        assert_eq!(Custody::parse(&custody.settings(OWN)), custody);
         custody.claim(OWN);
         custody.take(note);
         assert_eq!(custody.doubts[&OWN], Doubt::Claimed);
