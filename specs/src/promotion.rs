@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use metadata::links::{Fence, Linked, LinkedTopic, Phase, Progress, Terms};
+use metadata::links::{Linked, LinkedTopic, Lockout, Phase, Progress, Terms};
 use partition::{CopyEnd, Drain, SourceEnd};
 use stateright::{Model, Property};
 use types::{LeaderEpoch, Mono, NextOffset, Uuid};
@@ -65,7 +65,7 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
         "link-cancels-after-the-switch",
         "link-closes-before-the-end",
         "link-closes-for-an-earlier-promotion",
-        "link-trusts-a-leader-without-the-fence",
+        "link-trusts-a-leader-without-the-lockout",
     ])]
 }
 
@@ -87,8 +87,8 @@ impl State {
     }
 
     fn propose_phase(&mut self, phase: Phase) {
-        let (fence, topic) = (Fence::Seal, self.steward.in_phase(phase));
-        self.propose(Proposal::Step(LinkedTopic { fence, ..topic }));
+        let (lockout, topic) = (Lockout::Seal, self.steward.in_phase(phase));
+        self.propose(Proposal::Step(LinkedTopic { lockout, ..topic }));
     }
 
     fn step(&mut self) -> Option<()> {
@@ -108,7 +108,7 @@ impl State {
         let (Linked { topic, progress }, end) = (&self.leader, self.copy_end);
         let source = SourceEnd {
             leader_epoch: LeaderEpoch(0),
-            has_fence: self.known_seals & (1 << topic.attempt) != 0,
+            has_lockout: self.known_seals & (1 << topic.attempt) != 0,
             log_end: self.source_end,
         };
         let copy = CopyEnd {

@@ -14,12 +14,12 @@ export async function links(site) {
   await until(() => site.ottla("link promote old payments"));
 
   return {
-    async "a link shows what remains to be moved, its fences, and what the source has deleted"() {
+    async "a link shows what remains to be moved, its lockouts, and what the source has deleted"() {
       await site.open(`http://${node.http}`);
       await site.page.getByRole("link", { name: "Links" }).click();
       await site.shows("Topics of old", [0, 1, 2], ["orders copying 0", "payments promoted 0"]);
       await site.shows("Groups of old", [0, 1], ["billing held"]);
-      await site.shows("Fences of old", [0, 1, 2], ["payments topic seal"]);
+      await site.shows("Lockouts of old", [0, 1, 2], ["payments topic seal"]);
       await site.ottla(`topic delete orders --yes --bootstrap ${address}`);
       await site.sees("The source has deleted the topic");
       await site.look("links");

@@ -90,7 +90,7 @@ class Drills:
         crew = writer, member, bank = self.start(self.standby, name)
         expect("new records follow the gap", min(it.offset for it in writer.acks) > GAP, True)
         Cluster.start(self.primary.nodes.values())
-        until("the fence", lambda: "ottla.sealed.by" in self.primary.run("config", "get", "--topic", "orders"))
+        until("the lockout", lambda: "ottla.sealed.by" in self.primary.run("config", "get", "--topic", "orders"))
         says(produce(self.primary, "orders", ["late"], code=1), "has taken this topic over")
         file = self.standby.nodes[1].folder.parent / f"{name}.jsonl"
         file.unlink(missing_ok=True)

@@ -108,7 +108,7 @@ class Takeover:
         app.kill()
         with ThreadPoolExecutor() as pool:
             promotion = pool.submit(sites.promote, "--all", "--allow-everyone", "--hold", "40s")
-            until("the fence", lambda: promotion.done() or any("ledger" in str(it) for it in old.ask("acl list")))
+            until("the lockout", lambda: promotion.done() or any("ledger" in str(it) for it in old.ask("acl list")))
             self.strike(after)
             promotion.result()
         count_words(self.sites, new)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{Admin, Topics};
 use env_tokio::TokioEnv;
 use metadata::links::{
-    Fence, ItemKind, ItemState, ListedLink, ListedTopic, Phase, Progress, listing,
+    ItemKind, ItemState, ListedLink, ListedTopic, Lockout, Phase, Progress, listing,
 };
 use protocol::Str;
 use protocol::ottla_describe_links_response::{LinkReport, PartitionReport};
@@ -50,7 +50,7 @@ rows! {
         /// Why a failover may not leave each transaction whole.
         doubt: Option<String>,
         /// What the link has set at the source.
-        fences: Vec<LinkFence>,
+        fences: Vec<LinkLockout>,
         /// The age of the offsets that held groups have here, in milliseconds; null if it is unknown.
         offsets_age_ms: Option<i64>,
         /// Id of the source cluster.
@@ -72,9 +72,9 @@ rows! {
     }
 
     /// What keeps clients away from the source.
-    struct LinkFence {
+    struct LinkLockout {
         /// `topic` or `group`.
-        kind: String => "FENCED-AT-SOURCE",
+        kind: String => "LOCKOUT-AT-SOURCE",
         /// Its name.
         name: String => "NAME",
         /// `seal`: an entry in its setting ottla.sealed.by; or `acl`: a rule that denies everybody Write or Read.
@@ -295,7 +295,7 @@ impl Survey {
             blockers,
             checked_ms: steward.and_then(|it| known(it.checked_ms)),
             doubt: Some(listed.doubt.to_string()).filter(|it| !it.is_empty() && !copies.is_empty()),
-            fences: fences(listed),
+            fences: lockouts(listed),
             problems,
             warnings,
             offsets_age_ms: steward.and_then(|it| known(it.offsets_age_ms)),
@@ -329,24 +329,24 @@ impl LinkStatus {
     }
 }
 
-fn fences(listed: &ListedLink) -> Vec<LinkFence> {
+fn lockouts(listed: &ListedLink) -> Vec<LinkLockout> {
     let topics = listed
         .topics
         .iter()
-        .filter_map(|(name, it)| match it.linked.fence {
-            Fence::Seal => Some(("topic", name, "seal")),
-            Fence::Acl | Fence::OpeningAcl => Some(("topic", name, "acl")),
-            Fence::None | Fence::FoundAcl => None,
+        .filter_map(|(name, it)| match it.linked.lockout {
+            Lockout::Seal => Some(("topic", name, "seal")),
+            Lockout::Acl | Lockout::OpeningAcl => Some(("topic", name, "acl")),
+            Lockout::None | Lockout::FoundAcl => None,
         });
     let groups = [(ItemKind::GroupSeal, "seal"), (ItemKind::GroupAcl, "acl")].into_iter();
     let groups =
         groups.flat_map(|(kind, by)| listed.items_of(kind).map(move |it| ("group", it, by)));
-    let fence = |(kind, name, by): (&str, &Str, &str)| LinkFence {
+    let lockout = |(kind, name, by): (&str, &Str, &str)| LinkLockout {
         kind: kind.to_owned(),
         name: name.to_string(),
         by: by.to_owned(),
     };
-    topics.chain(groups).map(fence).collect()
+    topics.chain(groups).map(lockout).collect()
 }
 
 impl LinkedTopic {

@@ -8,8 +8,8 @@
 //! | `runner` | starts and ends the tasks of each link |
 //! | `site`, `source` | this node and the source, as all tasks see them |
 //! | `copy` | the leader of a copy: fetches, forwards the batches of producers, and closes the partition |
-//! | `steward` | one broker: follows topics, groups and permissions, and fences the source |
-//! | `fence` | what keeps producers and groups away from the source |
+//! | `steward` | one broker: follows topics, groups and permissions, and locks clients out of the source |
+//! | `lockout` | what keeps producers and groups away from the source |
 //! | `preview` | what a new link would do |
 //! | `vet` | the permissions that a step needs at the source |
 //! | `check` | compares this cluster with the source |
@@ -23,7 +23,7 @@ mod source;
 
 mod check;
 mod copy;
-mod fence;
+mod lockout;
 mod preview;
 mod steward;
 mod vet;

@@ -6,7 +6,7 @@ use broker::links::Preview;
 use client::Topics;
 use flow::wait::within;
 use metadata::Image;
-use metadata::links::{Action, Definition, LEVEL, Part, fences};
+use metadata::links::{Action, Definition, LEVEL, Part, lockouts};
 use protocol::ottla_alter_link_response::PlannedTopic;
 use protocol::{OttlaAlterLinkRequest, Str};
 use security::acl::Resource;
@@ -16,7 +16,7 @@ use crate::site::{Site, some};
 use crate::source::{self, Client};
 use crate::steward::topics::{self, Original};
 use crate::steward::{acls, groups};
-use crate::{fence, vet};
+use crate::{lockout, vet};
 
 /// How long the notes about users, groups and ACLs may take.
 const NOTES_MS: i64 = 3_000;
@@ -47,7 +47,7 @@ pub(crate) async fn look(site: Site, request: OttlaAlterLinkRequest) -> Result<P
         refusal = vet::may_seal(&mut client, &names).await?.err();
         if definition.copies(Part::Groups) && !vet::may_alter_cluster(&mut client).await? {
             refusal = Some(
-                "the link's user needs Alter on the source cluster, to fence the groups that move"
+                "the link's user needs Alter on the source cluster, to lock out the groups that move"
                     .to_owned(),
             );
         }
@@ -124,12 +124,12 @@ async fn about_the_rest(client: &mut Client, definition: &Definition, notes: &mu
     }
     let (_, failure) = groups::list(client).await;
     notes.extend(failure.filter(|_| definition.copies(Part::Groups)));
-    match fence::list_acls(client).await {
+    match lockout::list_acls(client).await {
         Ok(None) if level == 0 => {
-            notes.push("the source has no authorizer, so it cannot be fenced, and a promotion needs --unfenced".to_owned());
+            notes.push("the source has no authorizer, so it can have no lockout, and a promotion needs --unfenced".to_owned());
         }
         Ok(Some(acls)) if definition.copies(Part::Acls) && !acls.is_empty() => {
-            let (acls, selection) = (fences::without_fences(&acls), definition.topics());
+            let (acls, selection) = (lockouts::without_lockouts(&acls), definition.topics());
             let others = acls.iter().filter(|it| {
                 it.resource != Resource::Topic && !definition.copies_acl(it, &selection)
             });

@@ -14,7 +14,7 @@ use protocol::{
 };
 use security::acl::{Operation, Permission, Resource};
 
-use crate::fence::{self, GroupFences};
+use crate::lockout::{self, GroupLockouts};
 use crate::site::{Site, some};
 use crate::source::{Client, Source, failed, is_forbidden};
 
@@ -74,7 +74,7 @@ pub(crate) async fn step(mut site: Site, request: OttlaAlterLinkRequest) -> Resu
             ));
         }
     }
-    may_fence_groups(client, &new).await?
+    may_lock_out_groups(client, &new).await?
 }
 
 fn has(operations: i32, operation: Operation) -> bool {
@@ -113,7 +113,7 @@ async fn lacking(
     Ok(lacking.filter_map(|it| it.name).collect())
 }
 
-/// A link that may not set a fence may not lift it either, so it could not even cancel its promotion.
+/// A link that may not set a lockout may not lift it either, so it could not even cancel its promotion.
 pub(crate) async fn may_seal(client: &mut Client, topics: &[Str]) -> Verdict {
     let closed = lacking(client, topics, Operation::AlterConfigs).await?;
     Ok(match closed.is_empty() {
@@ -143,7 +143,7 @@ pub(crate) async fn may_alter_cluster(client: &mut Client) -> Result<bool, Strin
     ))
 }
 
-pub(crate) async fn may_fence_groups(client: &mut Client, link: &Link) -> Verdict {
+pub(crate) async fn may_lock_out_groups(client: &mut Client, link: &Link) -> Verdict {
     let definition = &link.definition;
     if definition.leaves_groups_unfenced
         || !definition.copies(Part::Groups)
@@ -151,12 +151,12 @@ pub(crate) async fn may_fence_groups(client: &mut Client, link: &Link) -> Verdic
     {
         return Ok(Ok(()));
     }
-    Ok(match GroupFences::of(client).await {
-        Ok(GroupFences::Acls(acls)) if acls.iter().all(|it| it.resource != Resource::Group) => {
+    Ok(match GroupLockouts::of(client).await {
+        Ok(GroupLockouts::Acls(acls)) if acls.iter().all(|it| it.resource != Resource::Group) => {
             Ok(())
         }
         _ => Err(format!(
-            "the link's user needs Alter on the source cluster, to fence each group that moves; give it that permission, or let groups move without a fence with {}",
+            "the link's user needs Alter on the source cluster, to lock out each group that moves; give it that permission, or let groups move without a lockout with {}",
             text::escape::command!("ottla link forward {} --unfenced", link.name)
         )),
     })
@@ -165,7 +165,7 @@ pub(crate) async fn may_fence_groups(client: &mut Client, link: &Link) -> Verdic
 async fn may_commit(client: &mut Client, image: &Image, link: &Link, groups: &[&Str]) -> Verdict {
     let has_acl = |group| image.links().has_item(link.id, ItemKind::GroupAcl, group);
     let acls = match groups.iter().any(|it| has_acl(it)) {
-        true => fence::list_acls(client).await?.unwrap_or_default(),
+        true => lockout::list_acls(client).await?.unwrap_or_default(),
         false => Vec::new(),
     };
     let allowing = |operation| {
@@ -178,7 +178,7 @@ async fn may_commit(client: &mut Client, image: &Image, link: &Link, groups: &[&
     let admins = BTreeSet::from_iter(admins.map(|it| &it.principal));
     let mut closed: Vec<&Str> = Vec::new();
     for group in groups {
-        // The fence denies Read to the link, too. So look at a group beside it, and at the rules of those who can fence.
+        // The lockout denies Read to the link, too. So look at a group beside it, and at the rules of those who can set one.
         let may = match has_acl(group) {
             true => {
                 let mut rules = allowing(Operation::Read)

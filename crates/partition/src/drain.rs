@@ -1,4 +1,4 @@
-//! Decides when the copy of a partition has all that its fenced source will ever acknowledge.
+//! Decides when the copy of a partition has all that its locked source will ever acknowledge.
 
 use types::{LeaderEpoch, Mono, NextOffset};
 
@@ -6,8 +6,8 @@ use types::{LeaderEpoch, Mono, NextOffset};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SourceEnd {
     pub leader_epoch: LeaderEpoch,
-    /// Whether it knew of the fence before it named its end. Then every later leader knows of it, too.
-    pub has_fence: bool,
+    /// Whether it knew of the lockout before it named its end. Then every later leader knows of it, too.
+    pub has_lockout: bool,
     /// The high watermark would hide records that were acknowledged with `acks=1`.
     pub log_end: NextOffset,
 }
@@ -28,12 +28,12 @@ pub struct Drain {
 }
 
 impl Drain {
-    /// Returns whether the copy has been complete for `stand_ms`. A fence that is not exact needs that time
+    /// Returns whether the copy has been complete for `stand_ms`. A lockout that is not exact needs that time
     /// for the requests that have passed it already.
     pub fn observe(&mut self, now: Mono, source: SourceEnd, copy: CopyEnd, stand_ms: i64) -> bool {
         let is_equal = source.log_end == copy.end;
         let agrees = source.leader_epoch == copy.agreed_in;
-        if !source.has_fence || !is_equal || !agrees || copy.expects_more {
+        if !source.has_lockout || !is_equal || !agrees || copy.expects_more {
             self.complete = None;
             return false;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::admin::NewTopic;
 use client::{Isolation, OffsetSpec, TopicPartition};
-use metadata::links::{Action, Fence, Phase};
+use metadata::links::{Action, Lockout, Phase};
 use protocol::{OttlaAlterLinkRequest, Str};
 use types::{ErrorCode, Offset};
 
@@ -85,8 +85,12 @@ pub(crate) async fn run(user: User) {
     user.board.lock().stage = Stage::Quiet;
     user.wait("the writers", |it| it.writers == 0).await;
     if plan.ending == Ending::Failover && !plan.is_like_kafka {
-        let is_fenced = |it: &Board| it.linked.values().all(|it| it.topic.fence == Fence::Seal);
-        user.wait("the fence after the failover", is_fenced).await;
+        let is_locked = |it: &Board| {
+            it.linked
+                .values()
+                .all(|it| it.topic.lockout == Lockout::Seal)
+        };
+        user.wait("the lockout after the failover", is_locked).await;
     }
     if matches!(plan.ending, Ending::Promotion | Ending::Failover) {
         env::race(user.until(has_read_all), user.sleep(READING_MS_MAX)).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::{Isolation, OffsetSpec, Start, TopicPartition};
-use metadata::links::{Fence, Linked, Phase};
+use metadata::links::{Linked, Lockout, Phase};
 
 use crate::applications::{INPUT, OUTPUT, TABLE, TOPICS, number};
 use crate::board::{Board, Sent, User};
@@ -241,7 +241,7 @@ fn is_kept(board: &Board, value: usize, sent: &Sent, target: &Log) -> Verdict {
             let is_reported = (end..source_end).contains(&Some(offset));
             holds(
                 "LK3",
-                is_there || is_reported && linked.topic.fence != Fence::Seal,
+                is_there || is_reported && linked.topic.lockout != Lockout::Seal,
                 what,
             )
         }
@@ -277,7 +277,7 @@ fn groups(plan: &Plan, board: &Board, logs: &Logs) -> Verdict {
     holds("LK5", wrong.is_none(), || {
         format!("copier has not processed a value once: {wrong:?}")
     })?;
-    // A member that has lost its session can come back at the source, where its group has no fence.
+    // A member that has lost its session can come back at the source, where its group has no lockout.
     for (partition, committed) in &board.audit_commits[usize::from(plan.spares_source)] {
         let first = board.audited_from.get(partition).unwrap_or(committed);
         holds("LK5", first >= committed, || {

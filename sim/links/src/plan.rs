@@ -22,10 +22,10 @@ pub struct Plan {
     pub ending: Ending,
     pub source_nodes: usize,
     pub target_nodes: usize,
-    /// The source knows no links, so an ACL is its fence.
+    /// The source knows no links, so an ACL is its lockout.
     pub is_like_kafka: bool,
     pub forwards: bool,
-    /// Some applications stay at the source until its fence stops them.
+    /// Some applications stay at the source until its lockout stops them.
     pub has_stragglers: bool,
     /// Then no member of a group loses its session there.
     pub spares_source: bool,

@@ -138,7 +138,7 @@ pub(super) const EVENTS: &[Event] = events! {
         "Before you start it there, you can set its offsets with `ottla group seek`.";
     "link_partition_stopped" "A link has stopped copying a partition, because the copy would differ from its source."
         "Do what the message says. `ottla link status NAME` repeats it.";
-    "link_promotion_failed" "A promotion has ended without a switch. The source is not fenced, and the topics stay copies."
+    "link_promotion_failed" "A promotion has ended without a switch. The source has no lockout, and the topics stay copies."
         "Remove the cause in the message, and run `ottla link promote` again.";
     "link_records_left" "The source of a link has records that came after a promotion, or that a failover has lost."
         "Stop their producer. If you need them, read them at the source with `ottla consume`.";

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use admin::exit::{Exit, Failure};
-use admin::link::{LinkFence, LinkStatus, Survey};
+use admin::link::{LinkLockout, LinkStatus, Survey};
 use admin::output::{self, command, lines, printable, rows, some, tell};
 use anyhow::Result;
 use clap::Args;
-use metadata::links::{Action, Fence, ItemKind, ItemState, ListedLink};
+use metadata::links::{Action, ItemKind, ItemState, ListedLink, Lockout};
 use protocol::OttlaAlterLinkRequest;
 
 use super::switch::PATIENCE;
@@ -15,7 +15,7 @@ use super::{Session, request};
 
 /// Give up a move before the promotion.
 ///
-/// It ends forwarding, carries the offsets of the moved groups back, and lifts their fences. The link goes on copying.
+/// It ends forwarding, carries the offsets of the moved groups back, and lifts their lockouts. The link goes on copying.
 /// Stop the members of those groups here first, and start them at the source afterwards.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -25,7 +25,7 @@ Examples:
 pub(super) struct Abandon {
     /// The link.
     name: String,
-    /// Also lift the fences of topics that belong to this cluster already. The source lacks their new records, and its
+    /// Also lift the lockouts of topics that belong to this cluster already. The source lacks their new records, and its
     /// groups keep the offsets that they have there.
     #[arg(long)]
     lift_all: bool,
@@ -41,31 +41,31 @@ rows! {
         name: String,
         /// The groups that have gone back to the source.
         groups: Vec<String>,
-        /// The fences that were lifted.
-        fences: Vec<LinkFence>,
+        /// The lockouts that were lifted.
+        fences: Vec<LinkLockout>,
     }
 }
 
-/// Whether a group has left the source, or anything is fenced there.
+/// Whether a group has left the source, or anything has a lockout there.
 pub(super) fn has_left(link: &ListedLink) -> bool {
-    link.groups.values().any(|it| *it != ItemState::Held) || has_fences(link)
+    link.groups.values().any(|it| *it != ItemState::Held) || has_lockouts(link)
 }
 
-fn has_fences(link: &ListedLink) -> bool {
+fn has_lockouts(link: &ListedLink) -> bool {
     link.topics
         .values()
-        .any(|it| it.linked.fence != Fence::None)
+        .any(|it| it.linked.lockout != Lockout::None)
         || (link.items.iter())
             .any(|(kind, _)| matches!(kind, ItemKind::GroupSeal | ItemKind::GroupAcl))
 }
 
-pub(super) fn left_at_source(fences: &[LinkFence]) -> String {
+pub(super) fn left_at_source(lockouts: &[LinkLockout]) -> String {
     let names = Vec::from_iter(
-        fences
+        lockouts
             .iter()
             .map(|it| format!("{} {} ({})", it.kind, printable(&it.name), it.by)),
     );
-    format!("these fences stay at the source: {}\n", some(&names))
+    format!("these lockouts stay at the source: {}\n", some(&names))
 }
 
 /// Orders it, and waits. Returns the last status, and whether all is back.
@@ -78,18 +78,20 @@ async fn give_back(
     let is_back = |survey: &Survey| {
         survey.link(&order.name).ok().is_none_or(|link| {
             let has_switched = link.topics.values().any(|it| it.linked.phase.is_switched());
-            !link.link.definition.forwards && !has_fences(link) && (has_switched || !has_left(link))
+            !link.link.definition.forwards
+                && !has_lockouts(link)
+                && (has_switched || !has_left(link))
         })
     };
     let (survey, is_back) = session.wait(limit, is_back).await?;
     Ok((survey.status(survey.link(&order.name)?), is_back))
 }
 
-/// Gives back as much as it can, because the link is about to go. Returns the fences that stay.
+/// Gives back as much as it can, because the link is about to go. Returns the lockouts that stay.
 pub(super) async fn before_deletion(
     session: &mut Session<'_>,
     name: &str,
-) -> Result<Vec<LinkFence>, Failure> {
+) -> Result<Vec<LinkLockout>, Failure> {
     let mut order = OttlaAlterLinkRequest {
         validate_only: true,
         ..request(Action::Abandon, name, &[])

@@ -5,7 +5,7 @@ use std::time::Duration;
 use admin::arguments::key_value;
 use admin::confirm::Consent;
 use admin::exit::{Exit, Failure};
-use admin::link::{LinkFence, Survey};
+use admin::link::{LinkLockout, Survey};
 use admin::output::{self, command, counted, lines, rows, some, table, tell};
 use admin::stakes::{self, Stakes, at_stake, can_destroy};
 use anyhow::Result;
@@ -107,12 +107,12 @@ pub(super) struct Forward {
     /// Refuse producers again. Groups that have moved stay here; `ottla link abandon` gives them back.
     #[arg(long)]
     off: bool,
-    /// Let groups move without a fence at the source. A member that starts there later then runs beside those here.
+    /// Let groups move without a lockout at the source. A member that starts there later then runs beside those here.
     #[arg(long, conflicts_with = "off")]
     unfenced: bool,
 }
 
-/// Delete a link. The topics that it has taken over stay, and so do their fences at the source.
+/// Delete a link. The topics that it has taken over stay, and so do their lockouts at the source.
 ///
 /// If it has taken over no topic, it first gives the moved groups back, as `ottla link abandon` does.
 #[derive(Debug, Args)]
@@ -160,7 +160,7 @@ rows! {
         /// The groups that it has released with the offsets that they had here.
         groups: Vec<String>,
         /// What it leaves at the source.
-        fences: Vec<LinkFence>,
+        fences: Vec<LinkLockout>,
         /// Whether this is only a plan.
         dry_run: bool,
     }
@@ -401,7 +401,7 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
             some(&deleted.groups)
         );
     }
-    let fences = match (goes_back, deleted.fences.is_empty()) {
+    let lockouts = match (goes_back, deleted.fences.is_empty()) {
         (true, _) => "the groups that have moved go back to the source first\n".to_owned(),
         (false, false) => abandon::left_at_source(&deleted.fences),
         (false, true) => String::new(),
@@ -409,7 +409,7 @@ pub(super) async fn delete(session: &mut Session<'_>, args: &Delete) -> Result<E
     if args
         .consent
         .to(
-            &format!("This deletes the {plan}{fences}{losses}"),
+            &format!("This deletes the {plan}{lockouts}{losses}"),
             session.deadline,
         )
         .await?

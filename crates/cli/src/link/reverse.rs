@@ -18,7 +18,7 @@ use admin::output::{self, Lines, command, counted, lines, printable, rows, some,
 use anyhow::Result;
 use clap::Args;
 use client::Admin;
-use metadata::links::{Action, Definition, Fence, ItemKind, ItemState, LOG_START, ListedLink};
+use metadata::links::{Action, Definition, ItemKind, ItemState, LOG_START, ListedLink, Lockout};
 use protocol::{OttlaAlterLinkRequest, Str};
 
 use super::show::has_caught_up;
@@ -55,7 +55,7 @@ pub(super) struct Reverse {
     /// A new file for the records that only the primary has [default: NAME-TIME.jsonl].
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Do not wait for the clients of the standby, but fence them out.
+    /// Do not wait for the clients of the standby, but lock them out.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -212,7 +212,7 @@ async fn begin(
     let stays = |why: String| {
         let again = command!("ottla link reverse {}", args.name);
         let next = format!(
-            "stop its members at the primary, and run {again} again; --force fences them out"
+            "stop its members at the primary, and run {again} again; --force locks them out"
         );
         Failure::new(Exit::Precondition, why).next(next)
     };
@@ -320,7 +320,7 @@ async fn begin(
     Ok(true)
 }
 
-/// Waits until the link has fenced the primary, whose logs then stand still.
+/// Waits until the link has locked clients out of the primary, whose logs then stand still.
 async fn sealed(
     standby: &mut Session<'_>,
     primary: &mut Session<'_>,
@@ -337,7 +337,7 @@ async fn sealed(
             .iter()
             .filter(|(_, it)| ids.contains(&it.linked.source_id));
         topics
-            .find(|(_, it)| it.linked.fence != Fence::Seal)
+            .find(|(_, it)| it.linked.lockout != Lockout::Seal)
             .map(|(name, it)| (name.clone(), it.linked.terms.is_unfenced))
     };
     let is_over = |it: &Survey| {
@@ -409,7 +409,7 @@ async fn catch_up(
 /// The second step. Returns the link, which has then handed everything over.
 async fn take_back(primary: &mut Session<'_>, back: &str, args: &Reverse) -> Result<ListedLink> {
     let again = format!(
-        "restart them with the primary's address, and run {} again; --force fences them out",
+        "restart them with the primary's address, and run {} again; --force locks them out",
         command!("ottla link reverse {}", args.name)
     );
     let waits = |why: String| {

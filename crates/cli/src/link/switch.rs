@@ -23,8 +23,8 @@ const HOLD_MAX: Duration = Duration::from_secs(3_600);
 
 /// Take topics over from a source that runs, with all their records.
 ///
-/// It holds producers, fences the source, copies the rest, and switches the named topics together. If it cannot, it
-/// lifts the fence, and the topics stay copies.
+/// It holds producers, locks clients out of the source, copies the rest, and switches the named topics together.
+/// If it cannot, it lifts the lockout, and the topics stay copies.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -36,10 +36,10 @@ pub(super) struct Promote {
     /// Cancel after producers have waited so long.
     #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = hold)]
     hold: Duration,
-    /// Set no fence. You have stopped the producers at the source.
+    /// Set no lockout. You have stopped the producers at the source.
     #[arg(long)]
     unfenced: bool,
-    /// The source has allow.everyone.if.no.acl.found=true: keep fenced topics readable for everyone.
+    /// The source has allow.everyone.if.no.acl.found=true: keep topics with a lockout readable for everyone.
     #[arg(long, conflicts_with = "unfenced")]
     allow_everyone: bool,
     /// Go on although producers write to the source itself, or `ottla link check` objects, as to groups that would
@@ -51,7 +51,7 @@ pub(super) struct Promote {
 /// Take topics over from a source that is gone. What was not copied is lost.
 ///
 /// Each transaction stays whole or is aborted, and new records follow a gap of a billion offsets. With --all, it also releases the
-/// groups. If the source comes back, the link fences it.
+/// groups. If the source comes back, the link locks clients out of it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -60,10 +60,11 @@ Examples:
 pub(super) struct Failover {
     #[command(flatten)]
     topics: Topics,
-    /// Never fence the source, as in a rehearsal.
+    /// Never lock clients out of the source, as in a rehearsal.
     #[arg(long)]
     unfenced: bool,
-    /// Go on although the source responds, or the result would be wrong. It names each risk, and fences the source.
+    /// Go on although the source responds, or the result would be wrong. It names each risk, and locks clients out
+    /// of the source.
     #[arg(long, conflicts_with = "unfenced")]
     force: bool,
     /// Keep every copied record, although some transactions are then only partly there.
@@ -243,7 +244,7 @@ fn refusals(status: &LinkStatus) -> Vec<(String, &'static str)> {
     };
     let runs = status.topics.iter().any(is_copied).then(|| {
         (format!("the source responds, or did so less than {CURRENT_MS} ms ago"),
-         "`ottla link promote` loses nothing; --unfenced leaves the source alone, as in a rehearsal; --force fences it")
+         "`ottla link promote` loses nothing; --unfenced leaves the source alone, as in a rehearsal; --force locks its clients out")
     });
     let applies = |topic: &String| status.topics.iter().any(|it| it.topic == *topic);
     let objections = status

@@ -186,7 +186,7 @@ pub(super) async fn plan(
     Ok((order, loss))
 }
 
-/// Keeps producers away from topics that the link has not fenced, so that no record comes after the saved ones.
+/// Keeps producers away from topics that have no lockout, so that no record comes after the saved ones.
 pub(super) async fn seal(
     session: &mut Session<'_>,
     topics: &[Topic],

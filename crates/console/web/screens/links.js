@@ -9,9 +9,9 @@ import { link } from "../router.js";
 /**
  * @typedef {{ topic: string, state: string, lag: number | null, behind_ms: number | null, has_direct_producers: boolean, is_deleted_at_source: boolean, failure: string | null }} Topic
  * @typedef {{ group: string, state: string, runs_at_source: boolean, waits_here: boolean }} Group
- * @typedef {{ kind: string, name: string, by: string }} Fence
+ * @typedef {{ kind: string, name: string, by: string }} Lockout
  * @typedef {{ name: string, state: string, copies: number, held_groups: number, source_cluster: string, offsets_age_ms: number | null,
- *   problems: string[], warnings: string[], blockers: string[], fences: Fence[], topics: Topic[], groups: Group[] }} Link
+ *   problems: string[], warnings: string[], blockers: string[], fences: Lockout[], topics: Topic[], groups: Group[] }} Link
  */
 
 /** @type {Record<string, string>} */
@@ -29,9 +29,9 @@ const TOPICS = [
   { title: "Note", kind: "clipped", value: (it) => (it.is_deleted_at_source ? "The source has deleted the topic" : it.failure) },
 ];
 
-/** @type {import("../parts/table.js").Column<Fence>[]} */
-const FENCES = [
-  { title: "Fenced at the source", kind: "name clipped", value: (it) => it.name },
+/** @type {import("../parts/table.js").Column<Lockout>[]} */
+const LOCKOUTS = [
+  { title: "Locked at the source", kind: "name clipped", value: (it) => it.name },
   { title: "Kind", value: (it) => it.kind },
   { title: "By", value: (it) => it.by },
 ];
@@ -67,6 +67,6 @@ function card(it) {
       <${Table} label=${`Topics of ${it.name}`} filter=${it.topics.length > 10 && "Filter topics"} columns=${TOPICS} rows=${it.topics}
         id=${(/** @type {Topic} */ row) => row.topic} empty=${html`<${Empty} icon="topics" title="No topic matches" />`} />
       ${it.groups.length > 0 && html`<${Table} label=${`Groups of ${it.name}`} columns=${GROUPS} rows=${it.groups} id=${(/** @type {Group} */ row) => row.group} />`}
-      ${it.fences.length > 0 && html`<${Table} label=${`Fences of ${it.name}`} columns=${FENCES} rows=${it.fences} id=${(/** @type {Fence} */ row) => `${row.kind} ${row.name}`} />`}
+      ${it.fences.length > 0 && html`<${Table} label=${`Lockouts of ${it.name}`} columns=${LOCKOUTS} rows=${it.fences} id=${(/** @type {Lockout} */ row) => `${row.kind} ${row.name}`} />`}
     <//>`;
 }

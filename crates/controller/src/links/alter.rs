@@ -222,7 +222,7 @@ impl Controller {
             terms(request),
             draft,
         );
-        // The source has nothing more to send for these, and nothing to fence.
+        // The source has nothing more to send for these, and nothing to lock out.
         if !gone.is_empty() {
             let terms = Terms {
                 is_unfenced: true,

@@ -5,7 +5,7 @@
 //! | `alter` | OttlaAlterLink: the commands of operators |
 //! | `notes` | OttlaNoteLink: the proposals of stewards and leaders |
 //! | `topics` | creates copies, and keeps them in line with their sources |
-//! | `rights` | follows ACLs, quotas and users, and lifts the fences of other clusters' links |
+//! | `rights` | follows ACLs, quotas and users, and lifts the lockouts of other clusters' links |
 //! | `reverse` | makes copies of the topics of a former primary |
 //! | `switch` | hands topics and groups over to this cluster |
 //!

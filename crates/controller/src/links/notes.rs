@@ -52,7 +52,7 @@ impl Controller {
             .items_of(link.id, ItemKind::Group)
             .map(|(name, _)| name);
         let new = groups.filter(|it| self.image.links().item(ItemKind::Group, it).is_none());
-        rights::lift_fences(Resource::Group, new, draft);
+        rights::lift_lockouts(Resource::Group, new, draft);
         self.revoke_tokens(draft);
         self.store_decoy_secret(draft);
         switch::where_ready(link.id, draft);

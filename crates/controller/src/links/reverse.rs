@@ -1,7 +1,8 @@
 //! Makes copies of the topics of a former primary. Each keeps the records that both clusters have.
 
 use metadata::links::{
-    Discard, ItemKind, ItemState, Link, LinkedTopic, Part, Progress, SourceEpoch, fences, quota_key,
+    Discard, ItemKind, ItemState, Link, LinkedTopic, Part, Progress, SourceEpoch, lockouts,
+    quota_key,
 };
 use protocol::OttlaAlterLinkRequest;
 use protocol::ottla_alter_link_request::ReversedTopic;
@@ -29,8 +30,8 @@ impl Controller {
             .reversed
             .iter()
             .filter_map(|it| self.image.topic_by_id(it.topic_id));
-        rights::lift_fences(Resource::Topic, topics.map(|it| &it.name), draft);
-        rights::lift_fences(Resource::Group, &request.items, draft);
+        rights::lift_lockouts(Resource::Topic, topics.map(|it| &it.name), draft);
+        rights::lift_lockouts(Resource::Group, &request.items, draft);
         let (image, definition) = (draft.image().clone(), &link.definition);
         let mut adopt = |kind, key: &str| {
             if image.links().item(kind, &key.into()).is_none() {
@@ -48,7 +49,8 @@ impl Controller {
                 .for_each(|it| adopt(ItemKind::User, it));
         }
         let (acls, selection) = (&image.security().acls, definition.topics());
-        let own = fences::without_fences(&Vec::from_iter(acls.iter().map(|(_, it)| it.clone())));
+        let own =
+            lockouts::without_lockouts(&Vec::from_iter(acls.iter().map(|(_, it)| it.clone())));
         for (id, acl) in acls.iter() {
             if definition.copies_acl(acl, &selection) && own.binary_search(acl).is_ok() {
                 adopt(ItemKind::Acl, &id.to_string());

@@ -1,8 +1,8 @@
-//! Follows ACLs, quotas and users, and lifts the fences that the links of other clusters have set here.
+//! Follows ACLs, quotas and users, and lifts the lockouts that the links of other clusters have set here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::links::{ItemKind, ItemState, Link, SEALED_BY, fences, quota_key};
+use metadata::links::{ItemKind, ItemState, Link, SEALED_BY, lockouts, quota_key};
 use metadata::{ConfigResource, Image, ResourceType};
 use protocol::{
     AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, MetadataRecord,
@@ -120,8 +120,8 @@ pub(crate) fn keep_users(before: &Image, draft: &mut Draft) {
     }
 }
 
-/// These topics or groups have left this cluster once, and are back under one of its links. So their fences can go.
-pub(super) fn lift_fences<'a>(
+/// These topics or groups have left this cluster once, and are back under one of its links. So their lockouts can go.
+pub(super) fn lift_lockouts<'a>(
     resource: Resource,
     names: impl IntoIterator<Item = &'a Str>,
     draft: &mut Draft,
@@ -151,7 +151,7 @@ pub(super) fn lift_fences<'a>(
     let ids = BTreeMap::from_iter(acls.map(|(id, it)| (it, id)));
     let rules = BTreeSet::from_iter(
         ids.keys()
-            .filter_map(|it| fences::labelled(it))
+            .filter_map(|it| lockouts::labelled(it))
             .flat_map(|it| it.1),
     );
     for id in rules.iter().filter_map(|it| ids.get(it)) {

@@ -7,7 +7,7 @@ use metadata::links::{ItemKind, ItemState, Link, Phase, Progress};
 use security::acl::Resource;
 use types::{TopicPartition, Uuid};
 
-use super::rights::lift_fences;
+use super::rights::lift_lockouts;
 use crate::draft::Draft;
 
 /// Switches the topics whose partitions are all closed. Those of one promotion switch together.
@@ -45,7 +45,7 @@ pub(super) fn where_ready(link: Uuid, draft: &mut Draft) {
         };
         draft.push(link.to_record().into());
     }
-    lift_fences(Resource::Topic, switched, draft);
+    lift_lockouts(Resource::Topic, switched, draft);
     if link.has_failed_over && !has_copies {
         release_groups(link, draft);
     }

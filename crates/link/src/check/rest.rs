@@ -12,7 +12,7 @@ use crate::site::{Site, some};
 use crate::source::Client;
 use crate::steward::groups::{self, SourceGroup};
 use crate::steward::{acls, offsets, rights, survey, topics, users};
-use crate::{fence, vet};
+use crate::{lockout, vet};
 
 /// The client must have the metadata of all topics.
 pub(crate) async fn compare(
@@ -49,10 +49,10 @@ pub(crate) async fn compare(
             it.begun(Phase::Requested, 0, Default::default()),
         )
     }));
-    // The operator can still choose --unfenced, and a failover needs no fence.
+    // The operator can still choose --unfenced, and a failover needs no lockout.
     for verdict in [
-        fence::choose(client, &mut copies).await,
-        vet::may_fence_groups(client, link).await,
+        lockout::choose(client, &mut copies).await,
+        vet::may_lock_out_groups(client, link).await,
     ] {
         if let Err(why) = verdict.flatten() {
             findings.note("fences", why);

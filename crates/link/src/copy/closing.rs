@@ -1,7 +1,7 @@
 //! How a copy ends. The controller switches a topic when its leaders have closed all partitions.
 
 use broker::links::CopyState;
-use metadata::links::{Discard, FAILOVER_GAP, Fence, Linked, LinkedTopic, Progress};
+use metadata::links::{Discard, FAILOVER_GAP, Linked, LinkedTopic, Lockout, Progress};
 use partition::{CopyEnd, Drain};
 use types::{LeaderEpoch, NextOffset, Wall};
 
@@ -9,7 +9,7 @@ use super::partition::{Cursor, Halt, Leader, await_commit, refused_here};
 use super::wire::Route;
 use super::{batches, commits};
 
-/// How long the end of the source must stand if its fence is not exact.
+/// How long the end of the source must stand if its lockout is not exact.
 const STAND_MS: i64 = 2_000;
 /// A failover looks for the last record in so many offsets before the open transactions.
 const TAIL_OFFSETS: i64 = 200;
@@ -36,7 +36,7 @@ impl Leader {
             expects_more: has_open || self.copy.is_forwarding(),
         };
         let (_, source) = self.ask_ends(linked, route, None).await?;
-        let stand_ms = if topic.fence == Fence::Seal {
+        let stand_ms = if topic.lockout == Lockout::Seal {
             0
         } else {
             STAND_MS

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TimestampMs};
 
 use super::wire::Line;
-use crate::fence::{self, Fenced};
+use crate::lockout::{self, LockedTopic};
 
 /// The `timestamp` with which ListOffsets asks for the start of a log.
 const EARLIEST: i64 = -2;
@@ -20,7 +20,7 @@ const EARLIEST: i64 = -2;
 pub(super) struct Question {
     pub at: TopicPartition,
     pub leader_epoch: LeaderEpoch,
-    pub topic: Fenced,
+    pub topic: LockedTopic,
     /// With a time, the answer has the first offset from then on in place of the start.
     pub time: Option<TimestampMs>,
     pub reply: oneshot::Sender<client::Result<(Offset, SourceEnd)>>,
@@ -38,14 +38,14 @@ pub(super) async fn run(mut line: Line, mut inbox: mpsc::UnboundedReceiver<Quest
             let answer = found
                 .as_ref()
                 .map_err(Error::clone)
-                .and_then(|(fenced, starts, ends)| {
+                .and_then(|(locked, starts, ends)| {
                     let offset = |offsets: &Offsets| match offsets.get(&at) {
                         Some(Ok(..0)) | None => Err(Error::server(ErrorCode::OFFSET_NOT_AVAILABLE)),
                         Some(found) => found.clone(),
                     };
                     let end = SourceEnd {
                         leader_epoch: question.leader_epoch,
-                        has_fence: fenced.contains(&at.topic),
+                        has_lockout: locked.contains(&at.topic),
                         log_end: NextOffset(offset(ends)?),
                     };
                     match starts.get(&at) {
@@ -60,14 +60,14 @@ pub(super) async fn run(mut line: Line, mut inbox: mpsc::UnboundedReceiver<Quest
     }
 }
 
-/// The broker must know of a fence before it names the end, so all goes through one connection, in this order.
+/// The broker must know of a lockout before it names the end, so all goes through one connection, in this order.
 async fn ask(
     line: &mut Line,
     questions: &BTreeMap<TopicPartition, Question>,
 ) -> client::Result<(std::collections::BTreeSet<protocol::Str>, Offsets, Offsets)> {
     let (connection, deadline) = (line.connection().await?, line.deadline());
     let topics = Vec::from_iter(questions.values().map(|it| &it.topic));
-    let fenced = fence::known_to(&connection, &topics, deadline).await?;
+    let locked = lockout::known_to(&connection, &topics, deadline).await?;
     let epochs = by_topic(
         questions
             .iter()
@@ -126,5 +126,5 @@ async fn ask(
             );
         }
     }
-    Ok((fenced, starts, ends))
+    Ok((locked, starts, ends))
 }

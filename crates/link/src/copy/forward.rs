@@ -271,7 +271,7 @@ impl Copy {
             }
             _ => {
                 self.shared.wire.doubt_routes();
-                // A fence causes such errors, too, for the batches that a promotion finds on their way.
+                // A lockout causes such errors, too, for the batches that a promotion finds on their way.
                 let image = self.site().host.image();
                 let is_held = (image.links().topic(self.id.topic_id))
                     .is_some_and(|it| it.phase.holds_producers());

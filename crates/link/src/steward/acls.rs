@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use metadata::Image;
-use metadata::links::{Definition, ItemKind, ItemState, Link, Part, fences};
+use metadata::links::{Definition, ItemKind, ItemState, Link, Part, lockouts};
 use protocol::{MetadataRecord, RemoveAccessControlEntryRecord, Str};
 use security::Principal;
 use security::acl::{Acl, Operation, Pattern, Permission, Resource, WILDCARD};
 use types::{ErrorCode, Uuid};
 
 use super::rights::Differences;
-use crate::fence;
+use crate::lockout;
 use crate::site::{Site, some};
 use crate::source::{Client, failed, is_forbidden};
 
@@ -134,23 +134,23 @@ async fn wanted(site: &Site, client: &mut Client, link: &Link) -> Result<Option<
     if !link.definition.copies(Part::Acls) {
         return Ok(None);
     }
-    let listed = fence::list_acls(client)
+    let listed = lockout::list_acls(client)
         .await
         .map_err(|why| format!("{why}, or add --skip acls"))?;
     let (image, selection) = (site.host.image(), link.definition.topics());
     let moved = Moved::of(&image, link);
-    // The fence of a promotion by an earlier version has no label.
+    // The lockout of a promotion by an earlier version has no label.
     let own = BTreeSet::from_iter(
         image
             .topics_of_link(link.id)
-            .flat_map(|(topic, it)| fence::acls(&topic.name, it)),
+            .flat_map(|(topic, it)| lockout::acls(&topic.name, it)),
     );
     let is_wanted = |acl: &Acl| {
         !own.contains(acl)
             && (link.definition.copies_acl(acl, &selection) || moved.covered(acl).next().is_some())
     };
     Ok(listed.map(|it| {
-        fences::without_fences(&it)
+        lockouts::without_lockouts(&it)
             .into_iter()
             .filter(is_wanted)
             .collect()
@@ -213,7 +213,7 @@ pub(crate) async fn differences(
         return Ok(Vec::new());
     };
     let (moved, selection) = (Moved::of(image, link), link.definition.topics());
-    let here = fences::without_fences(&Vec::from_iter(
+    let here = lockouts::without_lockouts(&Vec::from_iter(
         image.security().acls.iter().map(|(_, it)| it.clone()),
     ));
     let target = target(image, &moved, &wanted);

@@ -1,22 +1,22 @@
-//! After the switch: fences a source that comes back, and finds records that only the source has.
+//! After the switch: locks clients out of a source that comes back, and finds records that only the source has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Isolation, OffsetSpec};
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::{Fence, ItemKind, ItemState, Link, LinkedTopic, Phase, Progress};
+use metadata::links::{ItemKind, ItemState, Link, LinkedTopic, Lockout, Phase, Progress};
 use protocol::{MetadataRecord, Str};
 
 use super::{Job, Round, offsets, returns};
-use crate::fence::{self, Fenced, GroupFences};
+use crate::lockout::{self, GroupLockouts, LockedTopic};
 use crate::site::{Site, some};
 use crate::source::Client;
 use crate::vet;
 
 #[derive(Default)]
 pub(super) struct Aftermath {
-    /// The unfenced topics at whose source this steward has looked for a fence.
+    /// The topics with `--unfenced` at whose source this steward has looked for a lockout.
     cleared: BTreeSet<Str>,
 }
 
@@ -40,7 +40,7 @@ impl Job for Aftermath {
 }
 
 /// After a failover, the groups run here. Their members at the source must not go on when that comes back.
-async fn fence_groups(
+async fn lock_out_groups(
     site: &Site,
     client: &mut Client,
     image: &Image,
@@ -53,10 +53,10 @@ async fn fence_groups(
     {
         return Ok(());
     }
-    let fences = GroupFences::of(client).await?;
+    let lockouts = GroupLockouts::of(client).await?;
     let groups = image.links().items_of(link.id, ItemKind::Group);
     let groups =
-        Vec::from_iter(groups.filter_map(|(name, _)| Some((name.clone(), fences.kind(name)?))));
+        Vec::from_iter(groups.filter_map(|(name, _)| Some((name.clone(), lockouts.kind(name)?))));
     let records = Vec::from_iter(
         groups
             .iter()
@@ -68,9 +68,9 @@ async fn fence_groups(
             .all(|(name, kind)| image.links().has_item(link.id, *kind, name))
     };
     match site.store(&records, knows_them).await? {
-        true => fence::place_for_groups(client, link, &groups).await,
+        true => lockout::place_for_groups(client, link, &groups).await,
         false => {
-            Err("the controller of this cluster has not stored the fences of groups".to_owned())
+            Err("the controller of this cluster has not stored the lockouts of groups".to_owned())
         }
     }
 }
@@ -87,10 +87,10 @@ async fn watch(round: &mut Round<'_>, cleared: &mut BTreeSet<Str>) -> Result<(),
     let switched = image
         .topics_of_link(link.id)
         .filter(|(_, it)| it.phase.is_switched());
-    let mut topics: Vec<Fenced> = switched
+    let mut topics: Vec<LockedTopic> = switched
         .map(|(topic, it)| (topic.name.clone(), it.clone()))
         .collect();
-    // A failover releases the groups with its last topic. Their fences must come after that.
+    // A failover releases the groups with its last topic. Their lockouts must come after that.
     let is_half_done = link.has_failed_over && topics.len() < image.topics_of_link(link.id).count();
     if topics.is_empty() || is_half_done {
         return Ok(());
@@ -103,28 +103,29 @@ async fn watch(round: &mut Round<'_>, cleared: &mut BTreeSet<Str>) -> Result<(),
         .open(site, link, client::Topics::Named(&names))
         .await?;
     let (mut places, mut grown, mut records) = (BTreeMap::new(), Vec::new(), Vec::new());
-    let to_record =
-        |(name, topic): &Fenced| Some(MetadataRecord::from(topic.to_record(image.topic(name)?.id)));
+    let to_record = |(name, topic): &LockedTopic| {
+        Some(MetadataRecord::from(topic.to_record(image.topic(name)?.id)))
+    };
     let unfenced = topics.iter().filter(|(name, it)| {
-        it.terms.is_unfenced && (it.fence != Fence::None || !cleared.contains(name))
+        it.terms.is_unfenced && (it.lockout != Lockout::None || !cleared.contains(name))
     });
     let unfenced = Vec::from_iter(unfenced.cloned());
-    fence::lift(client, link, &unfenced).await?;
+    lockout::lift(client, link, &unfenced).await?;
     cleared.extend(unfenced.iter().map(|(name, _)| name.clone()));
     let lifted = unfenced
         .into_iter()
-        .filter(|(_, it)| it.fence != Fence::None);
+        .filter(|(_, it)| it.lockout != Lockout::None);
     records.extend(lifted.filter_map(|(name, it)| {
         to_record(&(
             name,
             LinkedTopic {
-                fence: Fence::None,
+                lockout: Lockout::None,
                 ..it
             },
         ))
     }));
     if link.has_failed_over {
-        returns::lift_needless_fences(site, client, image, link).await?;
+        returns::lift_needless_lockouts(site, client, image, link).await?;
     }
     topics.retain(|(name, linked)| {
         let original = client
@@ -146,17 +147,17 @@ async fn watch(round: &mut Round<'_>, cleared: &mut BTreeSet<Str>) -> Result<(),
         }
         original.is_some()
             && linked.phase == Phase::FailedOver
-            && linked.fence == Fence::None
+            && linked.lockout == Lockout::None
             && !linked.terms.is_unfenced
     });
     if !topics.is_empty() {
-        match fence::choose(client, &mut topics).await? {
+        match lockout::choose(client, &mut topics).await? {
             Ok(()) => {
-                fence_groups(site, client, image, link).await?;
-                fence::place(client, &topics).await?;
+                lock_out_groups(site, client, image, link).await?;
+                lockout::place(client, &topics).await?;
                 records.extend(topics.iter().filter_map(to_record));
             }
-            Err(_) => warnings.push("the source is back, and the link cannot fence it, for lack of ACLs or of permission; keep producers away from it".to_owned()),
+            Err(_) => warnings.push("the source is back, and the link cannot lock clients out of it, for lack of ACLs or of permission; keep producers away from it".to_owned()),
         }
     }
     for (at, found) in client

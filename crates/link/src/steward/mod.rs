@@ -9,8 +9,8 @@
 //! | `groups`, `offsets`, `moves` | holds groups, follows their offsets, and moves them here |
 //! | `returns` | gives groups back to the source |
 //! | `points` | advances the recovery point |
-//! | `promotion` | checks, fences the source, and cancels |
-//! | `aftermath` | fences a source that comes back, and finds records that only it has |
+//! | `promotion` | checks, locks clients out of the source, and cancels |
+//! | `aftermath` | locks clients out of a source that comes back, and finds records that only it has |
 //! | `checks` | looks regularly for what stands in the way of a switch |
 //! | `ends` | where the logs of the source end, and whether the copies have got there |
 //! | `survey` | asks the brokers of this cluster |
@@ -36,7 +36,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use metadata::links::{Fence, ItemKind, ItemState, Link};
+use metadata::links::{ItemKind, ItemState, Link, Lockout};
 use protocol::Str;
 use protocol::ottla_describe_links_response::LinkReport;
 use types::Mono;
@@ -200,7 +200,7 @@ fn is_done(image: &Image, link: &Link) -> bool {
     let mut topics = image.topics_of_link(link.id);
     links.is_finished(link)
         && topics.all(|(_, it)| {
-            it.phase.is_switched() && it.terms.is_unfenced == (it.fence == Fence::None)
+            it.phase.is_switched() && it.terms.is_unfenced == (it.lockout == Lockout::None)
         })
         && (links.items_of(link.id, ItemKind::Group)).all(|(_, it)| it == ItemState::Moved)
 }

@@ -5,8 +5,8 @@
 //! Sealed --- the last stable offsets are committed here ---> Moved
 //! ```
 //!
-//! A member that comes back at the source meets a fence, if the source can have one. The metadata name
-//! that fence before the source has it, so the link can always lift it.
+//! A member that comes back at the source meets a lockout, if the source can have one. The metadata name
+//! that lockout before the source has it, so the link can always lift it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use types::ErrorCode;
 use super::groups::{Offsets, SourceGroup, share_starts};
 use super::offsets;
 use super::survey::{Survey, apply_to_groups};
-use crate::fence::{self, FencedGroup, GroupFences};
+use crate::lockout::{self, GroupLockouts, LockedGroup};
 use crate::site::{Site, some};
 use crate::source::{Client, failed};
 
@@ -67,12 +67,12 @@ pub(super) async fn advance(
         ));
     }
     if !ended.is_empty() {
-        let (fences, mut records) = (GroupFences::of(client).await?, Vec::new());
+        let (lockouts, mut records) = (GroupLockouts::of(client).await?, Vec::new());
         for name in &ended {
             let is_unfenced = link.definition.leaves_groups_unfenced
                 || topics_of(&image, &link, listed.groups.get(*name))
                     .any(|it| it.terms.is_unfenced && it.phase.is_switched());
-            let kind = fences.kind(name).filter(|_| !is_unfenced);
+            let kind = lockouts.kind(name).filter(|_| !is_unfenced);
             records.extend(kind.map(|it| link.item(it, name, Some(ItemState::Held))));
             records.push(link.item(ItemKind::Group, name, Some(ItemState::Sealed)));
         }
@@ -91,7 +91,7 @@ pub(super) async fn advance(
     ) {
         let group = listed.groups.get(name);
         let moved =
-            match is_rehearsed(&image, &link, group) && fence_of(&image, &link, name).is_none() {
+            match is_rehearsed(&image, &link, group) && lockout_of(&image, &link, name).is_none() {
                 true => hand_over(site, &image, &link, name).await,
                 false => {
                     finish(
@@ -150,8 +150,8 @@ fn may_move(image: &Image, link: &Link, group: Option<&SourceGroup>) -> bool {
         }
 }
 
-/// The fence that a group has at the source, or is about to get.
-pub(super) fn fence_of(image: &Image, link: &Link, group: &Str) -> Option<FencedGroup> {
+/// The lockout that a group has at the source, or is about to get.
+pub(super) fn lockout_of(image: &Image, link: &Link, group: &Str) -> Option<LockedGroup> {
     let mut kinds = [ItemKind::GroupSeal, ItemKind::GroupAcl].into_iter();
     let kind = kinds.find(|it| image.links().has_item(link.id, *it, group))?;
     Some((group.clone(), kind))
@@ -221,9 +221,9 @@ async fn finish(
     name: &Str,
     is_share: bool,
 ) -> Result<bool, String> {
-    let fence = Vec::from_iter(fence_of(&site.host.image(), link, name));
-    fence::place_for_groups(client, link, &fence).await?;
-    // A member can have joined just before the fence.
+    let lockout = Vec::from_iter(lockout_of(&site.host.image(), link, name));
+    lockout::place_for_groups(client, link, &lockout).await?;
+    // A member can have joined just before the lockout.
     let described = client
         .describe_groups(std::slice::from_ref(name))
         .await

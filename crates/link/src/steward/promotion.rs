@@ -1,4 +1,4 @@
-//! The steward's part of a promotion: it checks, fences the source, and cancels.
+//! The steward's part of a promotion: it checks, locks clients out of the source, and cancels.
 //!
 //! `metadata::links::topic` has the phases. Each step can be repeated, so a new steward goes on where the last
 //! one has stopped. The leaders close the partitions, and the controller makes the switch.
@@ -16,7 +16,7 @@ use super::checks::Checks;
 use super::survey::survey;
 use super::{Job, Round};
 use crate::check::schemas;
-use crate::fence::{self, Fenced};
+use crate::lockout::{self, LockedTopic};
 use crate::site::lock;
 use crate::source::{Client, failed};
 use crate::vet;
@@ -38,7 +38,7 @@ pub(super) struct Promotions {
 }
 
 /// The topics of one attempt that are in the same phase.
-type Attempts = BTreeMap<(i64, Phase), Vec<Fenced>>;
+type Attempts = BTreeMap<(i64, Phase), Vec<LockedTopic>>;
 
 impl Job for Promotions {
     const NAME: &'static str = "promotions";
@@ -55,7 +55,7 @@ impl Job for Promotions {
                 if let Err(why) = self.step(round, attempt, phase, topics).await {
                     if phase == Phase::Cancelling {
                         round.warnings.push(format!(
-                            "a cancelled promotion cannot lift its fence: {why}"
+                            "a cancelled promotion cannot lift its lockout: {why}"
                         ));
                     }
                     self.obstacles.insert(attempt, why);
@@ -88,7 +88,7 @@ impl Promotions {
         round: &mut Round<'_>,
         attempt: i64,
         phase: Phase,
-        mut topics: Vec<Fenced>,
+        mut topics: Vec<LockedTopic>,
     ) -> Result<(), String> {
         let (site, terms) = (&round.desk.site, topics[0].1.terms);
         let since = *(self.since.entry((attempt, phase.holds_producers()))).or_insert(site.now());
@@ -110,9 +110,9 @@ impl Promotions {
                     .next()
                     .is_some();
                 let client = open(round, &topics).await?;
-                let mut verdict = fence::choose(client, &mut topics).await?;
+                let mut verdict = lockout::choose(client, &mut topics).await?;
                 if verdict.is_ok() && has_groups && !terms.is_unfenced && !terms.is_forced {
-                    verdict = vet::may_fence_groups(client, &link).await?;
+                    verdict = vet::may_lock_out_groups(client, &link).await?;
                 }
                 match verdict {
                     Ok(()) => (Phase::Holding, String::new()),
@@ -121,14 +121,14 @@ impl Promotions {
             }
             Phase::Cancelling => {
                 let link = round.link.clone();
-                fence::lift(open(round, &[]).await?, &link, &topics).await?;
+                lockout::lift(open(round, &[]).await?, &link, &topics).await?;
                 (Phase::Copying, topics[0].1.failure.to_string())
             }
             Phase::Holding if waited_ms > terms.timeout_ms.into() => {
                 (Phase::Cancelling, obstacle().to_owned())
             }
             Phase::Holding => {
-                place_fence(round, &topics).await?;
+                place_lockout(round, &topics).await?;
                 (Phase::Draining, String::new())
             }
             _ if waited_ms > terms.timeout_ms.into() => {
@@ -136,7 +136,7 @@ impl Promotions {
             }
             _ => return Ok(()),
         };
-        let record = |(name, topic): &Fenced| {
+        let record = |(name, topic): &LockedTopic| {
             let new = LinkedTopic {
                 failure: failure.as_str().into(),
                 ..topic.in_phase(next)
@@ -155,7 +155,10 @@ impl Promotions {
 }
 
 /// A client for a source that has these topics, with as many partitions as their copies.
-async fn open<'a>(round: &'a mut Round<'_>, topics: &[Fenced]) -> Result<&'a mut Client, String> {
+async fn open<'a>(
+    round: &'a mut Round<'_>,
+    topics: &[LockedTopic],
+) -> Result<&'a mut Client, String> {
     let names = Vec::from_iter(topics.iter().map(|(name, _)| name.clone()));
     let client = (round
         .source
@@ -165,7 +168,11 @@ async fn open<'a>(round: &'a mut Round<'_>, topics: &[Fenced]) -> Result<&'a mut
     Ok(client)
 }
 
-fn count_partitions(client: &mut Client, image: &Image, topics: &[Fenced]) -> Result<(), String> {
+fn count_partitions(
+    client: &mut Client,
+    image: &Image,
+    topics: &[LockedTopic],
+) -> Result<(), String> {
     for (name, linked) in topics {
         let original = client
             .cluster()
@@ -187,15 +194,15 @@ fn count_partitions(client: &mut Client, image: &Image, topics: &[Fenced]) -> Re
     Ok(())
 }
 
-/// A broker that knows of the fence also knows each partition that can have records.
-async fn place_fence(round: &mut Round<'_>, topics: &[Fenced]) -> Result<(), String> {
+/// A broker that knows of the lockout also knows each partition that can have records.
+async fn place_lockout(round: &mut Round<'_>, topics: &[LockedTopic]) -> Result<(), String> {
     let image = round.image.clone();
     let client = open(round, &[]).await?;
-    fence::place(client, topics).await?;
-    let (cluster, failed) = (client.cluster(), failed("describe its fence"));
+    lockout::place(client, topics).await?;
+    let (cluster, failed) = (client.cluster(), failed("describe its lockout"));
     let deadline = cluster.deadline();
     let connection = cluster.any(deadline).await.map_err(&failed)?;
-    let known = fence::known_to(&connection, &Vec::from_iter(topics), deadline)
+    let known = lockout::known_to(&connection, &Vec::from_iter(topics), deadline)
         .await
         .map_err(&failed)?;
     let names = Vec::from_iter(known);
@@ -204,12 +211,12 @@ async fn place_fence(round: &mut Round<'_>, topics: &[Fenced]) -> Result<(), Str
         .await
         .map_err(&failed)?;
     if names.len() < topics.len() || connection.is_closed() {
-        return Err("the source does not show the fence".to_owned());
+        return Err("the source does not show the lockout".to_owned());
     }
     count_partitions(client, &image, topics)
 }
 
-async fn check(round: &Round<'_>, topics: &[Fenced], since: Mono) -> Result<(), String> {
+async fn check(round: &Round<'_>, topics: &[LockedTopic], since: Mono) -> Result<(), String> {
     let (survey, is_forced) = (survey(&round.desk.site).await, topics[0].1.terms.is_forced);
     for topic in topics
         .iter()
@@ -226,7 +233,7 @@ async fn check(round: &Round<'_>, topics: &[Fenced], since: Mono) -> Result<(), 
                 {
                     let is_in_use = report.quiet_ms < QUIET_MS || report.stable_end < report.end;
                     (is_in_use && !is_forced).then(|| {
-                        "still has producers at the source; stop them or move them here with `ottla link forward`, or fence them out with --force".to_owned()
+                        "still has producers at the source; stop them or move them here with `ottla link forward`, or lock them out with --force".to_owned()
                     })
                 }
                 report => Some(lag(report)),
@@ -278,7 +285,7 @@ fn lag(report: Option<&PartitionReport>) -> String {
 }
 
 /// Why a partition was not closed in time.
-async fn why_open(round: &Round<'_>, topics: &[Fenced], waited_ms: i64) -> String {
+async fn why_open(round: &Round<'_>, topics: &[LockedTopic], waited_ms: i64) -> String {
     let survey = survey(&round.desk.site).await;
     let partitions = topics
         .iter()
@@ -293,11 +300,11 @@ async fn why_open(round: &Round<'_>, topics: &[Fenced], waited_ms: i64) -> Strin
         let why = match survey.partitions.get(&id) {
             _ if !stopped.is_empty() => format!("has stopped: {stopped}"),
             Some(it) if it.problem.is_empty() && it.quiet_ms < QUIET_MS.min(waited_ms - QUIET_MS) => {
-                "gets records despite the fence; stop the producers that are super users".to_owned()
+                "gets records despite the lockout; stop the producers that are super users".to_owned()
             }
             Some(it) if it.problem.is_empty() && it.stable_end < it.end => "has an open transaction at the source".to_owned(),
             Some(it) if it.problem.is_empty() && it.source_end <= it.end => {
-                "needs more time, has records that the source does not commit, or has a leader there that does not show the fence".to_owned()
+                "needs more time, has records that the source does not commit, or has a leader there that does not show the lockout".to_owned()
             }
             report => lag(report),
         };

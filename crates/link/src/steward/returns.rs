@@ -1,4 +1,4 @@
-//! Gives groups back to the source, and lifts the fences of groups that are not here.
+//! Gives groups back to the source, and lifts the lockouts of groups that are not here.
 //!
 //! ```text
 //! Moved --- an operator abandons the move ---> Returning --- no members here; the source has its offsets ---> Held
@@ -13,10 +13,10 @@ use protocol::Str;
 use types::ErrorCode;
 
 use super::groups::SourceGroup;
-use super::moves::fence_of;
+use super::moves::lockout_of;
 use super::offsets::keep_linked;
 use super::survey::describe_groups;
-use crate::fence;
+use crate::lockout;
 use crate::site::Site;
 use crate::source::{Client, failed, is_forbidden};
 
@@ -32,7 +32,7 @@ pub(super) async fn advance(
     link: &Link,
     warnings: &mut Vec<String>,
 ) -> Result<bool, String> {
-    lift_needless_fences(site, client, image, link).await?;
+    lift_needless_lockouts(site, client, image, link).await?;
     let groups = image.links().items_of(link.id, ItemKind::Group);
     let names = Vec::from_iter(
         groups
@@ -46,9 +46,9 @@ pub(super) async fn advance(
         }
         keep_linked(&mut group.offsets, client.cluster().metadata(), image, link);
         // A seal lets offsets pass, and an ACL does not.
-        let fence = Vec::from_iter(fence_of(image, link, &name));
-        if fence.iter().any(|(_, it)| *it == ItemKind::GroupAcl) {
-            fence::lift_for_groups(client, link, &fence).await?;
+        let lockout = Vec::from_iter(lockout_of(image, link, &name));
+        if lockout.iter().any(|(_, it)| *it == ItemKind::GroupAcl) {
+            lockout::lift_for_groups(client, link, &lockout).await?;
         }
         let mut committed = commit(client, &name, &group).await;
         // The coordinator can learn of the deleted ACL a moment later than the broker that has deleted it.
@@ -113,8 +113,8 @@ async fn commit(client: &mut Client, name: &Str, group: &SourceGroup) -> client:
     results.into_values().collect()
 }
 
-/// Lifts the fences of the groups that are not here, and all if the operator wants none.
-pub(super) async fn lift_needless_fences(
+/// Lifts the lockouts of the groups that are not here, and all if the operator wants none.
+pub(super) async fn lift_needless_lockouts(
     site: &Site,
     client: &mut Client,
     image: &Image,
@@ -123,15 +123,15 @@ pub(super) async fn lift_needless_fences(
     let is_here = |group: &Str| {
         (image.links().item(ItemKind::Group, group)).is_some_and(|(_, it)| it >= ItemState::Sealed)
     };
-    let fences = [ItemKind::GroupSeal, ItemKind::GroupAcl]
+    let lockouts = [ItemKind::GroupSeal, ItemKind::GroupAcl]
         .into_iter()
         .flat_map(|kind| {
             (image.links().items_of(link.id, kind)).map(move |(group, _)| (group.clone(), kind))
         });
     let needless = Vec::from_iter(
-        fences.filter(|(group, _)| link.definition.leaves_groups_unfenced || !is_here(group)),
+        lockouts.filter(|(group, _)| link.definition.leaves_groups_unfenced || !is_here(group)),
     );
-    fence::lift_for_groups(client, link, &needless).await?;
+    lockout::lift_for_groups(client, link, &needless).await?;
     let records = Vec::from_iter(
         needless
             .iter()

@@ -37,7 +37,7 @@ pub(super) async fn survey(site: &Site) -> Survey {
     let asked = Vec::from_iter(
         image
             .brokers()
-            .filter(|it| !it.fenced)
+            .filter(|it| !it.locked)
             .map(|it| site.host.report_of(it.id)),
     );
     let links = join_all(asked)

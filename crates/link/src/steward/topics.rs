@@ -15,7 +15,7 @@ use types::{ErrorCode, Uuid};
 
 use super::survey::apply_to_partitions;
 use super::{Job, Objections, Round, acls};
-use crate::fence;
+use crate::lockout;
 use crate::site::{Site, some};
 use crate::source::{Client, failed};
 
@@ -130,7 +130,7 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
         warnings.extend(site.note(request).await?.into_iter().map(String::from));
     }
     let late = originals.iter().filter_map(|it| it.late_seals(image, link));
-    fence::change_seals(client, late.collect(), ConfigChange::Subtract).await
+    lockout::change_seals(client, late.collect(), ConfigChange::Subtract).await
 }
 
 /// Whether the link copies the source's topic with this name, or is to do so.

@@ -76,7 +76,7 @@ pub struct Definition {
     pub replication_factor: Option<i16>,
     /// Whether producers can write to its copies.
     pub forwards: bool,
-    /// Whether groups move without a fence at the source.
+    /// Whether groups move without a lockout at the source.
     pub leaves_groups_unfenced: bool,
     /// A new copy leaves out the records before this time, unless it is compacted.
     pub start: Option<TimestampMs>,

@@ -6,7 +6,7 @@
 //! | `topic` | the phases of a copied topic |
 //! | `progress` | what the leader of a copied partition must not forget |
 //! | `point` | the recovery point: how far the copied transactions are whole |
-//! | `fences` | the ACLs with which a link fences a source, and how to tell them from an operator's |
+//! | `lockouts` | the ACLs with which a link locks clients out of a source, and how to tell them from an operator's |
 //! | `image` | how the records of links change an image |
 //! | `listing` | the links of a cluster, as a client reads them |
 //!
@@ -34,9 +34,9 @@ macro_rules! coded {
 }
 
 mod definition;
-pub mod fences;
 mod image;
 mod listing;
+pub mod lockouts;
 mod point;
 mod progress;
 mod topic;
@@ -52,12 +52,12 @@ pub use self::definition::{Definition, FOLLOWED_SETTINGS, LOG_START, Part, Selec
 pub use self::listing::{ListedLink, ListedTopic, listing};
 pub use self::point::Point;
 pub use self::progress::{Discard, Linked, Progress, SourceEpoch};
-pub use self::topic::{Fence, LinkedTopic, Phase, Terms};
+pub use self::topic::{LinkedTopic, Lockout, Phase, Terms};
 
 /// The level of [`crate::features::LINKS_VERSION`] that has all of this module.
 pub const LEVEL: i16 = 2;
 
-/// The setting of a topic or a group with which a link fences a source that is Ottla.
+/// The setting of a topic or a group with which a link locks clients out of a source that is Ottla.
 pub const SEALED_BY: &str = "ottla.sealed.by";
 
 /// A failover skips so many offsets. A consumer that has read further at the source than the copy
@@ -77,7 +77,7 @@ coded! {
         Resume = 5,
         /// With `is_forced`, it does not ask the source.
         MoveGroups = 6,
-        /// Returns the moved groups to the source. With `is_unfenced`, it lifts the fences of all that has moved.
+        /// Returns the moved groups to the source. With `is_unfenced`, it lifts the lockouts of all that has moved.
         Abandon = 7,
         /// Creates a link that makes copies of topics which this cluster has had before their switch.
         Reverse = 8,
@@ -115,7 +115,7 @@ coded! {
         User = 4,
         /// A group that has an entry in [`SEALED_BY`] at the source, or is about to get one.
         GroupSeal = 5,
-        /// The same for a group that is fenced with an ACL.
+        /// The same for a group that is locked out with an ACL.
         GroupAcl = 6,
     }
 }
@@ -176,7 +176,7 @@ pub struct Link {
     pub definition: Definition,
     /// The number of its last promotion or failover.
     pub attempts: i64,
-    /// Such a link follows nothing any more. It only waits to fence its source.
+    /// Such a link follows nothing any more. It only waits to lock clients out of its source.
     pub has_failed_over: bool,
     /// Whether the operator has chosen its topics again since the last switch.
     pub expects_topics: bool,

@@ -1,11 +1,11 @@
 //! The phases of a copied topic.
 //!
 //! ```text
-//!          operator           checks pass        fence is set        all partitions closed
+//!          operator           checks pass       lockout is set       all partitions closed
 //! Copying ---------> Requested -----------> Holding ----------> Draining -----------> Promoted
 //!    ^                   |                     |                    |
 //!    +-------------------+                     +--> Cancelling <----+   the time has run out
-//!    +---------------- fence is lifted -----------------+
+//!    +--------------- lockout is lifted ----------------+
 //!
 //! any of these but Promoted -- operator --> FailingOver -- its partitions closed --> FailedOver
 //! ```
@@ -18,11 +18,11 @@ coded! {
         Copying = 0,
         /// The steward checks whether the topic can be promoted.
         Requested = 1,
-        /// Producers wait, and the steward fences the source.
+        /// Producers wait, and the steward locks clients out of the source.
         Holding = 2,
         /// The leaders copy the rest, and close their partitions.
         Draining = 3,
-        /// The steward lifts the fence.
+        /// The steward lifts the lockout.
         Cancelling = 4,
         FailingOver = 5,
         Promoted = 6,
@@ -57,7 +57,7 @@ impl Phase {
 
 coded! {
     /// What keeps producers away from the source.
-    Fence {
+    Lockout {
         None = 0,
         /// An ACL that denies Write. It misses super users, and requests that were authorized before.
         Acl = 1,
@@ -75,7 +75,7 @@ coded! {
 pub struct Terms {
     pub timeout_ms: i32,
     pub is_unfenced: bool,
-    /// The source has `allow.everyone.if.no.acl.found`, which the fence would end for its topic.
+    /// The source has `allow.everyone.if.no.acl.found`, which the lockout would end for its topic.
     pub allows_everyone: bool,
     pub is_forced: bool,
     /// A failover keeps the commits after the recovery point.
@@ -92,7 +92,7 @@ pub struct LinkedTopic {
     /// The topics of one promotion have the same number, and switch together.
     pub attempt: i64,
     pub terms: Terms,
-    pub fence: Fence,
+    pub lockout: Lockout,
     /// Why the last promotion has failed, or nothing.
     pub failure: Str,
     /// Whether the source has deleted the topic. The copy keeps its records, and nothing waits for it.
@@ -109,7 +109,7 @@ impl LinkedTopic {
             phase: Phase::Copying,
             attempt: 0,
             terms: Terms::default(),
-            fence: Fence::None,
+            lockout: Lockout::None,
             failure: Str::new(),
             is_gone: false,
         }
@@ -122,11 +122,11 @@ impl LinkedTopic {
             phase,
             attempt,
             terms,
-            // An interrupted promotion can have left a fence, which the steward must lift.
-            fence: if terms.is_unfenced {
-                self.fence
+            // An interrupted promotion can have left a lockout, which the steward must lift.
+            lockout: if terms.is_unfenced {
+                self.lockout
             } else {
-                Fence::None
+                Lockout::None
             },
             is_gone: self.is_gone,
             ..LinkedTopic::new(self.link, self.source_id, self.first_epoch)
@@ -157,19 +157,19 @@ impl LinkedTopic {
                     ..self.clone()
                 });
             }
-            // The operator has had the fence lifted.
+            // The operator has had the lockout lifted.
             (old, new) if old == new && old.is_switched() && self.terms.is_unfenced => {
-                proposed.fence == Fence::None
+                proposed.lockout == Lockout::None
             }
-            // The source has come back, and has got its fence.
-            (Phase::FailedOver, Phase::FailedOver) => self.fence == Fence::None,
+            // The source has come back, and has got its lockout.
+            (Phase::FailedOver, Phase::FailedOver) => self.lockout == Lockout::None,
             _ => false,
         };
         (follows && proposed.attempt == self.attempt).then(|| LinkedTopic {
-            fence: if proposed.phase == Phase::Copying {
-                Fence::None
+            lockout: if proposed.phase == Phase::Copying {
+                Lockout::None
             } else {
-                proposed.fence
+                proposed.lockout
             },
             failure: proposed.failure.clone(),
             ..self.in_phase(proposed.phase)
@@ -195,7 +195,7 @@ impl LinkedTopic {
             is_unfenced: self.terms.is_unfenced,
             allows_everyone: self.terms.allows_everyone,
             is_forced: self.terms.is_forced,
-            fence: self.fence as i8,
+            fence: self.lockout as i8,
             failure: self.failure.clone(),
             is_gone: self.is_gone,
             keeps_all: self.terms.keeps_all,
@@ -203,7 +203,7 @@ impl LinkedTopic {
     }
 
     /// # Errors
-    /// This version does not know its phase or its fence.
+    /// This version does not know its phase or its lockout.
     pub fn from_record(record: &OttlaLinkedTopicRecord) -> Result<LinkedTopic, String> {
         Ok(LinkedTopic {
             link: record.link_id,
@@ -218,7 +218,7 @@ impl LinkedTopic {
                 is_forced: record.is_forced,
                 keeps_all: record.keeps_all,
             },
-            fence: record.fence.try_into()?,
+            lockout: record.fence.try_into()?,
             failure: record.failure.detached(),
             is_gone: record.is_gone,
         })

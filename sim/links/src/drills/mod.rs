@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use client::admin::NewTopic;
 use metadata::Image;
-use metadata::links::{Action, Fence, ItemKind, ItemState, Phase};
+use metadata::links::{Action, ItemKind, ItemState, Lockout, Phase};
 
 use self::commands::{BACK, FORTH, groups, topics};
 use self::programs::{AUDIT, CREDITS, Crew, TOPICS};
@@ -87,7 +87,7 @@ async fn drill(user: &User) -> Verdict {
                 reverse(user, &mut crews).await;
             }
         }
-        oracles::nothing_is_fenced(user).await?;
+        oracles::no_lockout_remains(user).await?;
     }
     user.board.lock().stage = Stage::Quiet;
     oracles::books_balance(user).await
@@ -107,7 +107,7 @@ async fn rehearse(user: &User, takes_all: bool) -> Verdict {
     .await;
     user.sleep(4_000).await;
     trial.stop().await;
-    oracles::nothing_is_fenced(user).await?;
+    oracles::no_lockout_remains(user).await?;
     user.clear_standby().await;
     user.protect().await;
     Ok(())
@@ -184,8 +184,8 @@ async fn lose_primary(
 
 /// The steps of `ottla link reverse`.
 async fn reverse(user: &User, crews: &mut [Crew; 2]) {
-    user.see(Standby, "the fence", |it| {
-        topics(it, FORTH).all(|(_, it)| it.fence == Fence::Seal)
+    user.see(Standby, "the lockout", |it| {
+        topics(it, FORTH).all(|(_, it)| it.lockout == Lockout::Seal)
     })
     .await;
     user.turn((Standby, FORTH), (Primary, BACK)).await;

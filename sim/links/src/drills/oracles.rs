@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::admin::{Resource as Configured, ResourceKind};
 use client::{Isolation, OffsetSpec, TopicPartition};
-use metadata::links::{SEALED_BY, fences};
+use metadata::links::{SEALED_BY, lockouts};
 use protocol::Str;
 use security::acl::{Acl, Operation, Permission, Resource, WILDCARD};
 
@@ -18,15 +18,17 @@ use crate::sites::Side::{self, Source as Primary, Target as Standby};
 const LOOKS: usize = 20;
 const LOOK_MS: u64 = 1_500;
 
-/// The operator's ACLs. The last two look like fences.
+/// The operator's ACLs. The last two look like lockouts.
 pub(super) fn rules() -> Vec<Acl> {
     let open = |resource| Acl {
         operation: Operation::All,
         permission: Permission::Allow,
-        ..fences::denial(resource, &WILDCARD.into())
+        ..lockouts::denial(resource, &WILDCARD.into())
     };
     let mut rules = vec![open(Resource::Topic), open(Resource::Group)];
-    rules.extend([Resource::Topic, Resource::Group].map(|it| fences::denial(it, &"frozen".into())));
+    rules.extend(
+        [Resource::Topic, Resource::Group].map(|it| lockouts::denial(it, &"frozen".into())),
+    );
     rules.sort();
     rules
 }
@@ -41,8 +43,8 @@ async fn in_the_end<F: Future<Output = Verdict>>(user: &User, look: impl Fn() ->
     look().await
 }
 
-/// LK7: the primary has no fence, and both clusters have just the operator's rules.
-pub(super) async fn nothing_is_fenced(user: &User) -> Verdict {
+/// LK7: the primary has no lockout, and both clusters have just the operator's rules.
+pub(super) async fn no_lockout_remains(user: &User) -> Verdict {
     let topics = TOPICS.map(|(name, _)| Configured::topic(name));
     let groups = GROUPS.map(|name| Configured {
         kind: ResourceKind::Group,

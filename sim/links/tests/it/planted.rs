@@ -20,8 +20,8 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("link-applies-offsets-before-the-results", "LK5", 307),
     ("link-promotes-an-open-transaction", "LK6", 2),
     ("link-fails-over-with-an-open-transaction", "LK6", 7),
-    ("link-fences-in-a-rehearsal", "LK7", 4),
-    ("link-leaves-the-fence-of-a-group", "LK7", 34),
+    ("link-locks-out-in-a-rehearsal", "LK7", 4),
+    ("link-leaves-the-lockout-of-a-group", "LK7", 34),
     ("link-fails-over-with-half-a-transaction", "LK8", 5),
     ("link-fails-over-with-older-offsets", "LK8", 5),
 ];

@@ -1,7 +1,7 @@
-//! The ACLs with which a link fences a source, and how to tell them from an operator's.
+//! The ACLs with which a link locks clients out of a source, and how to tell them from an operator's.
 //!
-//! A fence denies everybody Write on a topic, or Read on a group. An operator can have the same rule. So a link adds a
-//! *label*: a rule for a user that does not exist, with the id of the link in its name. The label stays with the fence
+//! A lockout denies everybody Write on a topic, or Read on a group. An operator can have the same rule. So a link adds a
+//! *label*: a rule for a user that does not exist, with the id of the link in its name. The label stays with the lockout
 //! when the link is deleted, and every other link can read it.
 
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ pub fn denial(resource: Resource, name: &Str) -> Acl {
     }
 }
 
-/// All rules of one fence. With `keeps_open`, two more let everybody read a topic that had no ACL.
+/// All rules of one lockout. With `keeps_open`, two more let everybody read a topic that had no ACL.
 #[must_use]
 pub fn rules(link: Uuid, resource: Resource, name: &Str, keeps_open: bool) -> Vec<Acl> {
     let denial = denial(resource, name);
@@ -51,7 +51,7 @@ pub fn rules(link: Uuid, resource: Resource, name: &Str, keeps_open: bool) -> Ve
     [label].into_iter().chain(opening).chain([denial]).collect()
 }
 
-/// If this rule is a label: its link, and all rules of its fence.
+/// If this rule is a label: its link, and all rules of its lockout.
 #[must_use]
 pub fn labelled(acl: &Acl) -> Option<(Uuid, Vec<Acl>)> {
     let link = acl.principal.as_str().strip_prefix(LABEL_PREFIX)?;
@@ -63,9 +63,9 @@ pub fn labelled(acl: &Acl) -> Option<(Uuid, Vec<Acl>)> {
 
 /// The rules that operators have made, sorted.
 #[must_use]
-pub fn without_fences(acls: &[Acl]) -> Vec<Acl> {
-    let fences = BTreeSet::from_iter(acls.iter().filter_map(labelled).flat_map(|it| it.1));
-    let own = BTreeSet::from_iter(acls.iter().filter(|it| !fences.contains(*it)));
+pub fn without_lockouts(acls: &[Acl]) -> Vec<Acl> {
+    let lockouts = BTreeSet::from_iter(acls.iter().filter_map(labelled).flat_map(|it| it.1));
+    let own = BTreeSet::from_iter(acls.iter().filter(|it| !lockouts.contains(*it)));
     own.into_iter().cloned().collect()
 }
 
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_label_makes_a_rule_a_fence() {
+    fn only_a_label_makes_a_rule_a_lockout() {
         let frozen = denial(Resource::Topic, &"frozen".into());
         let mut acls = vec![frozen.clone()];
         acls.extend(rules(Uuid([1; 16]), Resource::Topic, &"open".into(), true));
@@ -84,6 +84,6 @@ mod tests {
             &"frozen".into(),
             false,
         ));
-        assert_eq!(without_fences(&acls), [frozen]);
+        assert_eq!(without_lockouts(&acls), [frozen]);
     }
 }

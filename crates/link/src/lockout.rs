@@ -1,12 +1,12 @@
 //! What keeps producers and groups away from the source.
 //!
-//! Ottla has a seal for a topic and for a group. Kafka has only ACLs, which `metadata::links::fences` describes.
+//! Ottla has a seal for a topic and for a group. Kafka has only ACLs, which `metadata::links::lockouts` describes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Error;
 use client::admin::{ConfigChange, Resource as Configured, ResourceKind};
-use metadata::links::{Fence, ItemKind, LEVEL, Link, LinkedTopic, SEALED_BY, fences};
+use metadata::links::{ItemKind, LEVEL, Link, LinkedTopic, Lockout, SEALED_BY, lockouts};
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::{DescribeAclsRequest, DescribeConfigsRequest, Str};
 use security::Principal;
@@ -17,8 +17,8 @@ use crate::site::some;
 use crate::source::{self, Client, Connection, failed};
 use crate::vet;
 
-/// A topic with the fence that it has, or is to get.
-pub(crate) type Fenced = (Str, LinkedTopic);
+/// A topic with the lockout that it has, or is to get.
+pub(crate) type LockedTopic = (Str, LinkedTopic);
 
 /// `None` if the source has no authorizer.
 pub(crate) async fn list_acls(client: &mut Client) -> Result<Option<Vec<Acl>>, String> {
@@ -34,14 +34,16 @@ pub(crate) fn has_acl(acls: &[Acl], resource: Resource, name: &str) -> bool {
         .any(|it| it.resource == resource && it.covers(name))
 }
 
-/// Sets the kind of fence for each topic. The inner error says why the source can have none.
+/// Sets the kind of lockout for each topic. The inner error says why the source can have none.
 pub(crate) async fn choose(
     client: &mut Client,
-    topics: &mut [Fenced],
+    topics: &mut [LockedTopic],
 ) -> Result<Result<(), String>, String> {
     let mut topics = Vec::from_iter(topics.iter_mut().filter(|(_, it)| !it.terms.is_unfenced));
     if topics.is_empty() || source::level(client).await? > 0 {
-        topics.iter_mut().for_each(|(_, it)| it.fence = Fence::Seal);
+        topics
+            .iter_mut()
+            .for_each(|(_, it)| it.lockout = Lockout::Seal);
         let names = Vec::from_iter(topics.iter().map(|(name, _)| name.clone()));
         return vet::may_seal(client, &names).await;
     }
@@ -50,20 +52,20 @@ pub(crate) async fn choose(
         return Ok(Err(why.to_owned()));
     };
     if !vet::may_alter_cluster(client).await? {
-        return Ok(Err("the link's user needs Alter on the source cluster, to create the ACL that is the fence".to_owned()));
+        return Ok(Err("the link's user needs Alter on the source cluster, to create the ACL that is the lockout".to_owned()));
     }
     // An attempt that was interrupted can have left its rules.
     let own = BTreeSet::from_iter(rules_of(topics[0].1.link, &acls).flatten());
     let others = Vec::from_iter(acls.iter().filter(|it| !own.contains(*it)).cloned());
     let mut open = Vec::new();
     for (name, topic) in topics {
-        let is_denied = (others.binary_search(&fences::denial(Resource::Topic, name))).is_ok();
-        topic.fence = match has_acl(&others, Resource::Topic, name) {
-            true if is_denied => Fence::FoundAcl,
-            true => Fence::Acl,
-            false => Fence::OpeningAcl,
+        let is_denied = (others.binary_search(&lockouts::denial(Resource::Topic, name))).is_ok();
+        topic.lockout = match has_acl(&others, Resource::Topic, name) {
+            true if is_denied => Lockout::FoundAcl,
+            true => Lockout::Acl,
+            false => Lockout::OpeningAcl,
         };
-        if topic.fence == Fence::OpeningAcl && !topic.terms.allows_everyone {
+        if topic.lockout == Lockout::OpeningAcl && !topic.terms.allows_everyone {
             open.push(name.clone());
         }
     }
@@ -71,34 +73,34 @@ pub(crate) async fn choose(
         true => Ok(()),
         false => Err(format!(
             "the source has no ACL for {}. If it has allow.everyone.if.no.acl.found=true, add --allow-everyone, so \
-             that readers keep their access. Otherwise only super users can write there, and no fence stops them: \
+             that readers keep their access. Otherwise only super users can write there, and no lockout stops them: \
              add --unfenced",
             some(open)
         )),
     })
 }
 
-/// The rules of each fence that this link has at the source.
+/// The rules of each lockout that this link has at the source.
 fn rules_of(link: Uuid, acls: &[Acl]) -> impl Iterator<Item = Vec<Acl>> {
-    let labelled = acls.iter().filter_map(fences::labelled);
+    let labelled = acls.iter().filter_map(lockouts::labelled);
     labelled.filter_map(move |(owner, rules)| (owner == link).then_some(rules))
 }
 
-/// The ACLs that a link creates for the fence of a topic.
+/// The ACLs that a link creates for the lockout of a topic.
 pub(crate) fn acls(name: &Str, topic: &LinkedTopic) -> Vec<Acl> {
-    match topic.fence {
-        Fence::Acl | Fence::OpeningAcl => fences::rules(
+    match topic.lockout {
+        Lockout::Acl | Lockout::OpeningAcl => lockouts::rules(
             topic.link,
             Resource::Topic,
             name,
-            topic.fence == Fence::OpeningAcl,
+            topic.lockout == Lockout::OpeningAcl,
         ),
-        Fence::None | Fence::FoundAcl | Fence::Seal => Vec::new(),
+        Lockout::None | Lockout::FoundAcl | Lockout::Seal => Vec::new(),
     }
 }
 
-pub(crate) async fn place(client: &mut Client, topics: &[Fenced]) -> Result<(), String> {
-    let sealed = topics.iter().filter(|(_, it)| it.fence == Fence::Seal);
+pub(crate) async fn place(client: &mut Client, topics: &[LockedTopic]) -> Result<(), String> {
+    let sealed = topics.iter().filter(|(_, it)| it.lockout == Lockout::Seal);
     let seals = sealed.map(|(name, it)| (Configured::topic(name.clone()), it.seal()));
     change_seals(client, seals.collect(), ConfigChange::Append).await?;
     create(
@@ -115,7 +117,7 @@ pub(crate) async fn place(client: &mut Client, topics: &[Fenced]) -> Result<(), 
 pub(crate) async fn lift(
     client: &mut Client,
     link: &Link,
-    topics: &[Fenced],
+    topics: &[LockedTopic],
 ) -> Result<(), String> {
     if topics.is_empty() {
         return Ok(());
@@ -150,7 +152,7 @@ pub(crate) async fn lift(
         seals.insert(topic.name, own.map(str::to_owned).collect());
     }
     // The broker that has answered can lag.
-    for (name, topic) in topics.iter().filter(|(_, it)| it.fence == Fence::Seal) {
+    for (name, topic) in topics.iter().filter(|(_, it)| it.lockout == Lockout::Seal) {
         seals.entry(name.clone()).or_default().insert(topic.seal());
     }
     let seals = seals.into_iter().filter(|(_, it)| !it.is_empty());
@@ -159,36 +161,37 @@ pub(crate) async fn lift(
 }
 
 /// What the source offers to keep the members of a group away.
-pub(crate) enum GroupFences {
+pub(crate) enum GroupLockouts {
     Seals,
     /// With the rules that the source has. Without an authorizer, it has none.
     Acls(Vec<Acl>),
 }
 
-impl GroupFences {
-    pub async fn of(client: &mut Client) -> Result<GroupFences, String> {
+impl GroupLockouts {
+    pub async fn of(client: &mut Client) -> Result<GroupLockouts, String> {
         Ok(match source::level(client).await? >= LEVEL {
-            true => GroupFences::Seals,
-            false => GroupFences::Acls(list_acls(client).await?.unwrap_or_default()),
+            true => GroupLockouts::Seals,
+            false => GroupLockouts::Acls(list_acls(client).await?.unwrap_or_default()),
         })
     }
 
-    /// A group without ACLs gets no fence, because that would end `allow.everyone.if.no.acl.found` for the link, too.
+    /// A group without ACLs gets no lockout, because that would end `allow.everyone.if.no.acl.found` for the link, too.
     /// Nor does one that an operator has locked out.
     pub fn kind(&self, group: &Str) -> Option<ItemKind> {
-        let GroupFences::Acls(acls) = self else {
+        let GroupLockouts::Acls(acls) = self else {
             return Some(ItemKind::GroupSeal);
         };
-        let denial = fences::denial(Resource::Group, group);
-        let is_locked = acls.contains(&denial) && fences::without_fences(acls).contains(&denial);
+        let denial = lockouts::denial(Resource::Group, group);
+        let is_locked =
+            acls.contains(&denial) && lockouts::without_lockouts(acls).contains(&denial);
         (has_acl(acls, Resource::Group, group) && !is_locked).then_some(ItemKind::GroupAcl)
     }
 }
 
-/// A group, and the kind of item that stands for its fence.
-pub(crate) type FencedGroup = (Str, ItemKind);
+/// A group, and the kind of item that stands for its lockout.
+pub(crate) type LockedGroup = (Str, ItemKind);
 
-fn group_parts(link: &Link, groups: &[FencedGroup]) -> (Vec<(Configured, String)>, Vec<Acl>) {
+fn group_parts(link: &Link, groups: &[LockedGroup]) -> (Vec<(Configured, String)>, Vec<Acl>) {
     let with = |kind| {
         groups
             .iter()
@@ -204,8 +207,8 @@ fn group_parts(link: &Link, groups: &[FencedGroup]) -> (Vec<(Configured, String)
             link.seal(),
         )
     };
-    let rules =
-        with(ItemKind::GroupAcl).flat_map(|it| fences::rules(link.id, Resource::Group, it, false));
+    let rules = with(ItemKind::GroupAcl)
+        .flat_map(|it| lockouts::rules(link.id, Resource::Group, it, false));
     (
         with(ItemKind::GroupSeal).map(seal).collect(),
         rules.collect(),
@@ -215,7 +218,7 @@ fn group_parts(link: &Link, groups: &[FencedGroup]) -> (Vec<(Configured, String)
 pub(crate) async fn place_for_groups(
     client: &mut Client,
     link: &Link,
-    groups: &[FencedGroup],
+    groups: &[LockedGroup],
 ) -> Result<(), String> {
     let (seals, rules) = group_parts(link, groups);
     change_seals(client, seals, ConfigChange::Append).await?;
@@ -225,7 +228,7 @@ pub(crate) async fn place_for_groups(
 pub(crate) async fn lift_for_groups(
     client: &mut Client,
     link: &Link,
-    groups: &[FencedGroup],
+    groups: &[LockedGroup],
 ) -> Result<(), String> {
     let (seals, rules) = group_parts(link, groups);
     change_seals(client, seals, ConfigChange::Subtract).await?;
@@ -239,11 +242,11 @@ async fn create(client: &mut Client, rules: Vec<Acl>) -> Result<(), String> {
     }
 }
 
-/// The labels go last, so that no rule of a fence ever looks like an operator's.
+/// The labels go last, so that no rule of a lockout ever looks like an operator's.
 async fn delete(client: &mut Client, rules: BTreeSet<Acl>) -> Result<(), String> {
     let (labels, rest): (Vec<_>, Vec<_>) = rules
         .into_iter()
-        .partition(|it| fences::labelled(it).is_some());
+        .partition(|it| lockouts::labelled(it).is_some());
     for rules in [rest, labels].iter().filter(|it| !it.is_empty()) {
         (client.delete_acls(rules).await).map_err(failed("delete an ACL"))?;
     }
@@ -264,7 +267,7 @@ pub(crate) async fn change_seals(
         .map_err(&failed)?
     {
         match result {
-            // A deleted topic needs no fence.
+            // A deleted topic needs no lockout.
             Err(error) if error.code() != Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 return Err(failed(error));
             }
@@ -274,17 +277,18 @@ pub(crate) async fn change_seals(
     Ok(())
 }
 
-/// Those of the topics whose fence this very broker knows. A topic that is to have none counts, too.
+/// Those of the topics whose lockout this very broker knows. A topic that is to have none counts, too.
 pub(crate) async fn known_to(
     connection: &Connection,
-    topics: &[&Fenced],
+    topics: &[&LockedTopic],
     deadline: Mono,
 ) -> client::Result<BTreeSet<Str>> {
     let with =
-        |is_wanted: fn(Fence) -> bool| topics.iter().filter(move |(_, it)| is_wanted(it.fence));
-    let mut known = BTreeSet::from_iter(with(|it| it == Fence::None).map(|(name, _)| name.clone()));
+        |is_wanted: fn(Lockout) -> bool| topics.iter().filter(move |(_, it)| is_wanted(it.lockout));
+    let mut known =
+        BTreeSet::from_iter(with(|it| it == Lockout::None).map(|(name, _)| name.clone()));
     let denied = BTreeSet::from_iter(
-        with(|it| !matches!(it, Fence::None | Fence::Seal)).map(|(name, _)| name),
+        with(|it| !matches!(it, Lockout::None | Lockout::Seal)).map(|(name, _)| name),
     );
     if !denied.is_empty() {
         let request = |_| DescribeAclsRequest {
@@ -301,7 +305,7 @@ pub(crate) async fn known_to(
         let names = response.resources.into_iter().map(|it| it.resource_name);
         known.extend(names.filter(|it| denied.contains(it)));
     }
-    let sealed = with(|it| it == Fence::Seal).map(|(name, it)| (name.clone(), it.seal()));
+    let sealed = with(|it| it == Lockout::Seal).map(|(name, it)| (name.clone(), it.seal()));
     let sealed = BTreeMap::from_iter(sealed);
     if !sealed.is_empty() {
         let resource = |name: &Str| DescribeConfigsResource {
