@@ -110,7 +110,7 @@ impl Controller {
         let id = new.id;
         for topic in self.image.topics() {
             let is_synced =
-                topic.config.durability() == Durability::Synced && !new.has_ends_in_doubt;
+                topic.config.durability() == Durability::Synced && !new.has_uncertain_ends;
             for (index, partition) in topic.partitions.iter() {
                 if partition.leader == id && !(is_synced && partition.replicas == [id]) {
                     let record = PartitionChangeRecord {
@@ -153,7 +153,7 @@ impl Controller {
             in_controlled_shutdown: false,
             log_dirs: request.log_dirs.clone(),
             cordoned_log_dirs: Vec::new(),
-            has_ends_in_doubt: request.ottla_ends_in_doubt,
+            has_uncertain_ends: request.ottla_ends_in_doubt,
         })
     }
 

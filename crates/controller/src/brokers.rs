@@ -23,7 +23,7 @@ pub struct Broker {
     /// The directories that work.
     pub log_dirs: Vec<Uuid>,
     /// Its logs may lack the newest records that an earlier process had synced.
-    pub has_ends_in_doubt: bool,
+    pub has_uncertain_ends: bool,
 }
 
 /// The registered brokers.
@@ -42,7 +42,7 @@ impl Brokers {
                 epoch: it.epoch,
                 status,
                 log_dirs: it.log_dirs.clone(),
-                has_ends_in_doubt: it.has_ends_in_doubt,
+                has_uncertain_ends: it.has_uncertain_ends,
             };
             (it.id, broker)
         });

@@ -68,7 +68,7 @@ pub struct BrokerRegistration {
     /// Log directories that do not get new partitions.
     pub cordoned_log_dirs: Vec<Uuid>,
     /// Its logs may lack the newest records that an earlier process had synced.
-    pub has_ends_in_doubt: bool,
+    pub has_uncertain_ends: bool,
 }
 
 impl BrokerRegistration {
@@ -101,7 +101,7 @@ impl BrokerRegistration {
             in_controlled_shutdown: record.in_controlled_shutdown,
             log_dirs: record.log_dirs.clone(),
             cordoned_log_dirs: record.cordoned_log_dirs.clone().unwrap_or_default(),
-            has_ends_in_doubt: record.ottla_ends_in_doubt,
+            has_uncertain_ends: record.ottla_ends_in_doubt,
         })
     }
 
@@ -120,7 +120,7 @@ impl BrokerRegistration {
             log_dirs: self.log_dirs.clone(),
             cordoned_log_dirs: (!self.cordoned_log_dirs.is_empty())
                 .then(|| self.cordoned_log_dirs.clone()),
-            ottla_ends_in_doubt: self.has_ends_in_doubt,
+            ottla_ends_in_doubt: self.has_uncertain_ends,
         }
     }
 }

@@ -102,7 +102,7 @@ impl Control {
             epoch: 0,
             status: Status::Active,
             log_dirs: vec![disk],
-            has_ends_in_doubt: false,
+            has_uncertain_ends: false,
         };
         let first = |count| (0..count).map(id).collect();
         let metadata = Metadata {

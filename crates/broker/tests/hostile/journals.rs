@@ -89,7 +89,7 @@ impl Cluster {
 
 /// The damaged node comes back first, and crashes once more before the others do.
 #[test]
-pub fn a_replica_in_doubt_waits_for_the_others() {
+pub fn a_replica_with_an_uncertain_end_waits_for_the_others() {
     for damaged in 1..=3 {
         let (mut cluster, topic) = with_records(&[], &[1, 2, 3]);
         cluster.lose_power();
@@ -116,7 +116,7 @@ pub fn a_replica_in_doubt_waits_for_the_others() {
 }
 
 #[test]
-fn a_cluster_goes_on_by_itself_if_all_its_replicas_are_in_doubt() {
+fn a_cluster_goes_on_by_itself_if_all_its_replicas_have_uncertain_ends() {
     for replicas in [&[1, 2, 3][..], &[2]] {
         let (mut cluster, topic) = with_records(&[], replicas);
         cluster.lose_power();

@@ -15,7 +15,7 @@ use crate::{
 #[rustfmt::skip]
 const OWN: &[(&str, fn())] = &[
     ("quorum-old-voter-votes-uncompared", crate::old_voters::an_old_voter_elects_nobody_past_a_fuller_one),
-    ("journal-replica-in-doubt-stays-eligible", crate::journals::a_replica_in_doubt_waits_for_the_others),
+    ("journal-uncertain-replica-stays-eligible", crate::journals::a_replica_with_an_uncertain_end_waits_for_the_others),
     ("quorum-damaged-founder-never-retries", founding::damage_allows_a_founding_only_before_the_first_one),
     ("quorum-only-voter-believes-old-leader", founding::the_last_voter_starts_although_a_node_names_an_old_leader),
     ("controller-late-heartbeat-stops-successor", quorum::a_late_heartbeat_of_its_predecessor_only_delays_a_node),

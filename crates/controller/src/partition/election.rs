@@ -93,7 +93,7 @@ impl Change<'_> {
             self.is_unclean = self.rules.allows_unclean_election
                 || self.after.replicas.len() > 1
                 || self.rules.durability != Durability::Synced
-                || self.has_ends_in_doubt(chosen);
+                || self.has_uncertain_ends(chosen);
             self.needs_leader_epoch = true;
         }
     }

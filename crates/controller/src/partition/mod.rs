@@ -119,17 +119,17 @@ impl<'a> Change<'a> {
 
     /// A new process of the broker has registered. `was_clean`: the old one synced all its logs.
     pub fn restarted(&mut self, id: BrokerId, was_clean: bool) {
-        let may_lack_records = self.has_ends_in_doubt(id)
+        let may_lack_records = self.has_uncertain_ends(id)
             || !was_clean && self.rules.durability == Durability::Replicated;
         if may_lack_records {
-            self.doubt(id);
+            self.distrust(id);
         }
         // A clean stop proves nothing about a second disk, so it makes no exception.
         self.restarted = Some(id);
     }
 
-    fn has_ends_in_doubt(&self, id: BrokerId) -> bool {
-        (self.brokers.0.get(&id)).is_some_and(|it| it.has_ends_in_doubt)
+    fn has_uncertain_ends(&self, id: BrokerId) -> bool {
+        (self.brokers.0.get(&id)).is_some_and(|it| it.has_uncertain_ends)
     }
 
     /// A directory of the broker has failed, or the broker has come back without it.
@@ -139,7 +139,7 @@ impl<'a> Change<'a> {
         }
         if self.lacks_directory(id) {
             sometimes!(Common: "a replica has lost its directory");
-            self.doubt(id);
+            self.distrust(id);
             // A running broker keeps its epoch, so its earlier fetches would still count.
             self.needs_leader_epoch = true;
         }
@@ -261,7 +261,7 @@ impl<'a> Change<'a> {
     }
 
     /// The replica may have lost committed records.
-    fn doubt(&mut self, id: BrokerId) {
+    fn distrust(&mut self, id: BrokerId) {
         if self.complete_replicas().any(|it| it == id) {
             sometimes!(Common: "a complete replica is only last known from now on");
             self.disqualify(id);

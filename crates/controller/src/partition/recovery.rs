@@ -1,4 +1,4 @@
-//! Replicas whose logs are in doubt: resignations, and elections that compare logs.
+//! Replicas whose logs may lack records: resignations, and elections that compare logs.
 //!
 //! **Source** The unclean recovery of KIP-966. There the controller asks; here the replicas report.
 
@@ -35,7 +35,7 @@ impl Change<'_> {
             // It serves what it can.
             _ if !has_successor => {}
             Health::Unusable if report.extent.is_some() => {}
-            Health::Unusable => self.doubt(sender),
+            Health::Unusable => self.distrust(sender),
             Health::Damaged => self.disqualify(sender),
         }
         // The replica may cut its log, so what it has fetched must not bring it back into the ISR.
@@ -70,7 +70,7 @@ impl Change<'_> {
         let is_complete = self.after.last_known_elr.contains(&id)
             && !may_stand_in
             && self.rules.durability == Durability::Synced
-            && !self.has_ends_in_doubt(id)
+            && !self.has_uncertain_ends(id)
             && !self.lacks_directory(id);
         if is_complete {
             sometimes!(Common: "a last known replica is eligible again");

@@ -32,13 +32,13 @@ const LOOKS_TO_PROBE: i64 = 2;
 
 pub(crate) async fn watch<E: Env>(log_dirs: Arc<LogDirs<E>>) {
     let dirs = log_dirs.shards.logs.placement().dirs();
-    let doubts = Vec::from_iter(dirs.iter().map(|_| Notify::new()));
-    let probes = (dirs.iter().zip(&doubts).enumerate())
-        .map(|(index, (dir, doubt))| probes::run(&log_dirs.cluster, dir, index, doubt));
-    join(look(&log_dirs, &doubts), join_all(probes)).await;
+    let wakeups = Vec::from_iter(dirs.iter().map(|_| Notify::new()));
+    let probes = (dirs.iter().zip(&wakeups).enumerate())
+        .map(|(index, (dir, wakeup))| probes::run(&log_dirs.cluster, dir, index, wakeup));
+    join(look(&log_dirs, &wakeups), join_all(probes)).await;
 }
 
-async fn look<E: Env>(log_dirs: &LogDirs<E>, doubts: &[Notify]) {
+async fn look<E: Env>(log_dirs: &LogDirs<E>, wakeups: &[Notify]) {
     let limit_ms = log_dirs
         .cluster
         .image()
@@ -57,8 +57,8 @@ async fn look<E: Env>(log_dirs: &LogDirs<E>, doubts: &[Notify]) {
             mark(dir, *looks >= LOOKS, limit_ms);
         }
         if still.contains(&LOOKS_TO_PROBE) {
-            let others = doubts.iter().zip(&still).filter(|(_, looks)| **looks == 0);
-            others.for_each(|(doubt, _)| doubt.notify_one());
+            let others = wakeups.iter().zip(&still).filter(|(_, looks)| **looks == 0);
+            others.for_each(|(wakeup, _)| wakeup.notify_one());
         }
         match still[0] {
             ..LOOKS => {}

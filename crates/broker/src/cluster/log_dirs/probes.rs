@@ -25,12 +25,12 @@ const PROOF: u32 = 5;
 /// A working disk is much faster, even one that spins.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// Probes the log directory with this index while it is online, and at once when `doubt` is notified.
+/// Probes the log directory with this index while it is online, and at once when `wakeup` is notified.
 pub(super) async fn run<E: Env>(
     cluster: &ClusterView<E>,
     dir: &DataDir,
     index: usize,
-    doubt: &Notify,
+    wakeup: &Notify,
 ) {
     let (env, mut last, mut count) = (&cluster.env, Probed::Sound, 0);
     loop {
@@ -38,7 +38,7 @@ pub(super) async fn run<E: Env>(
             Probed::Sound => INTERVAL_MS,
             _ => REPEAT_MS,
         };
-        within(env, wait_ms, doubt.notified()).await;
+        within(env, wait_ms, wakeup.notified()).await;
         if !dir.is_online() {
             return;
         }

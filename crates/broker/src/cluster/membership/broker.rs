@@ -21,7 +21,7 @@ use crate::cluster::ClusterView;
 use crate::cluster::log_dirs::hangs::must_make_way;
 
 const RETRY_MS: i64 = 100;
-/// How often a broker with ends in doubt looks at all partitions.
+/// How often a broker with uncertain ends looks at all partitions.
 const COMPARED_MS: i64 = 1_000;
 /// A late registration of a dead process can replace that of this one. If it happens more often, a
 /// copy of this directory is in use.
@@ -66,14 +66,14 @@ impl<E: Env> Lifecycle<E> {
             let epoch = self.register(&request).await?;
             request.previous_broker_epoch = -1;
             let (cluster, shards) = (self.cluster.clone(), self.shards.clone());
-            let doubts = async {
+            let uncertain_ends = async {
                 if request.ottla_ends_in_doubt {
                     are_logs_compared(&cluster, epoch).await;
                     shards.logs.forget_doubts().await;
                 }
                 std::future::pending::<()>().await;
             };
-            race(self.send_heartbeats(epoch), doubts).await;
+            race(self.send_heartbeats(epoch), uncertain_ends).await;
             sometimes!(Uncommon: "a running broker loses its registration");
             // The image tells why the epoch has ended.
             let knows = |image: &Arc<Image>| match image.broker(me) {
