@@ -187,15 +187,16 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
         log_dir: LOG_DIRS[0].into(),
         features: if cluster.begins_old {
-            &broker::FEATURES[..1]
+            &metadata::features::SUPPORTED[..1]
         } else {
-            broker::FEATURES
+            metadata::features::SUPPORTED
         },
         more_log_dirs: cluster
             .second_log_dir
             .then(|| LOG_DIRS[1].into())
             .into_iter()
             .collect(),
+        objects: None,
         shards: cluster.shards,
         security: security.unwrap_or_default(),
         open_mode: if cluster.direct {

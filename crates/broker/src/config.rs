@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use env::OpenMode;
+use env::{ObjectStore, OpenMode};
 use security::quota::Rate;
 use types::{BrokerId, ClusterId};
 
@@ -174,27 +175,7 @@ pub struct ClusterConfig {
     /// Nodes on other machines can call this node. If it founds a cluster alone, it then waits for their calls before
     /// it serves clients: it may be their voter, with an emptied disk.
     pub is_reachable: bool,
-    /// The bucket that all nodes share, for tiered topics (`ottla.objects.url`).
-    pub objects: Option<Objects>,
 }
-
-/// An object store. Two are equal if they are the same instance.
-#[derive(Clone, Debug)]
-pub struct Objects(pub(crate) std::sync::Arc<dyn env::ObjectStore>);
-
-impl From<std::sync::Arc<dyn env::ObjectStore>> for Objects {
-    fn from(store: std::sync::Arc<dyn env::ObjectStore>) -> Objects {
-        Objects(store)
-    }
-}
-
-impl PartialEq for Objects {
-    fn eq(&self, other: &Objects) -> bool {
-        std::sync::Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Eq for Objects {}
 
 /// A node's configuration.
 #[derive(Clone, Debug)]
@@ -213,11 +194,13 @@ pub struct BrokerConfig {
     /// The features that it supports: [`metadata::features::SUPPORTED`]. With fewer, a test plays an older version.
     pub features: &'static [metadata::features::SupportedFeature],
     /// Sees each step of the replicas. Only the simulator has one.
-    pub observer: Option<std::sync::Arc<dyn crate::StepObserver>>,
+    pub observer: Option<Arc<dyn crate::StepObserver>>,
     /// The first of `log.dirs`. It has the metadata log and the identity of the node.
     pub log_dir: PathBuf,
     /// The rest of `log.dirs`.
     pub more_log_dirs: Vec<PathBuf>,
+    /// The bucket that all nodes share, for tiered and diskless topics (`ottla.objects.url`).
+    pub objects: Option<Arc<dyn ObjectStore>>,
     /// Tasks that own partitions. One for each core does well.
     pub shards: usize,
     /// How logs reach the disk.

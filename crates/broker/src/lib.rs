@@ -40,13 +40,14 @@ mod share;
 
 #[doc(hidden)]
 pub use cluster::log_dirs::roster::further_log_dirs;
-pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, Objects, OpenFiles, Roles};
+pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
 pub use guard::{ListenerSecurity, SaslConfig, SecurityConfig};
-pub use metadata::features::SUPPORTED as FEATURES;
-pub use monitor::findings;
 pub use node::observer::StepObserver;
 pub use node::{Node, StartError};
-#[doc(hidden)]
-pub use quorum::{METADATA_REPAIR, RecoveryRequest, repair_metadata, verify_metadata};
-pub use quorum::{QuorumError, QuorumRecovery, found_quorum, recover_quorum};
+
+// Only this crate may depend on `quorum` and `shard`, so the commands get their tools here.
+pub use quorum::{
+    METADATA_REPAIR, QuorumError, QuorumRecovery, RecoveryRequest, found_quorum, recover_quorum,
+    repair_metadata, verify_metadata,
+};
 pub use shard::flight;

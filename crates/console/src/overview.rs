@@ -111,7 +111,7 @@ fn judge(
 
 /// The damaged replicas of this node.
 pub(super) async fn damaged(monitor: &dyn Monitor) -> Vec<String> {
-    broker::findings::damaged(&monitor.replicas().await.unwrap_or_default())
+    broker::monitor::findings::damaged(&monitor.replicas().await.unwrap_or_default())
 }
 
 /// A replica that a move is adding is not missed.

@@ -1,6 +1,6 @@
 //! The keys of the read-only settings in which a broker reports about itself.
 //!
-//! `broker::findings` computes the values, and has the types of most that are JSON.
+//! `broker::monitor::findings` computes the values, and has the types of most that are JSON.
 
 use serde::{Deserialize, Serialize};
 

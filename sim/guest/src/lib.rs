@@ -50,9 +50,10 @@ pub fn config(hosts: &[&str], index: usize) -> BrokerConfig {
             ..ClusterConfig::default()
         },
         log_dir: "/data".into(),
-        features: broker::FEATURES,
+        features: metadata::features::SUPPORTED,
         observer: None,
         more_log_dirs: Vec::new(),
+        objects: None,
         shards: 2,
         security: broker::SecurityConfig::default(),
         open_mode: OpenMode::Buffered,

@@ -158,10 +158,11 @@ fn config(plan: &Plan, side: Side, node_id: BrokerId, host: &str) -> BrokerConfi
         cluster_id: Some(Uuid([7 + side as u8; 16]).into()),
         cluster: ClusterConfig::default(),
         security: Default::default(),
-        features: broker::FEATURES,
+        features: metadata::features::SUPPORTED,
         observer: None,
         log_dir: "/data".into(),
         more_log_dirs: Vec::new(),
+        objects: None,
         shards: 1,
         open_mode: env::OpenMode::Buffered,
         limits: Limits {

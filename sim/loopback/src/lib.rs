@@ -192,10 +192,11 @@ impl Builder {
                 ..ClusterConfig::default()
             },
             security: Default::default(),
-            features: broker::FEATURES,
+            features: metadata::features::SUPPORTED,
             observer: None,
             log_dir,
             more_log_dirs: Vec::new(),
+            objects: None,
             shards: 1,
             open_mode: env::OpenMode::Buffered,
             limits: Limits {

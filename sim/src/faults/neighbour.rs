@@ -51,7 +51,7 @@ impl Neighbour {
         };
         let mut world = World::new(!first.seed(), Profile::calm());
         for (mut config, seed) in nodes {
-            config.cluster.objects = Some(store::of_neighbour(&site.history)?.into());
+            config.objects = Some(store::of_neighbour(&site.history)?);
             let host = host_of(config.node_id);
             world.add_node(&host, move |env| serve(env, config.clone(), seed.clone()));
         }

@@ -111,10 +111,10 @@ async fn run(
 ) {
     let id = config.node_id;
     if lock(&state).is_upgraded {
-        config.features = broker::FEATURES;
+        config.features = metadata::features::SUPPORTED;
     }
     let has_own_disk = lock(&state).disk_in == DiskIn::Own;
-    config.cluster.objects = super::store::of_node(&history, &env, id).map(Into::into);
+    config.objects = super::store::of_node(&history, &env, id);
     config.observer = Some(Arc::new(
         Steps::new(&history, id, has_own_disk).timed(&env, &config.static_configs),
     ));

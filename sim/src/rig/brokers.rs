@@ -236,10 +236,11 @@ fn broker_config(
             ..ClusterConfig::default()
         },
         security: Default::default(),
-        features: broker::FEATURES,
+        features: metadata::features::SUPPORTED,
         observer: None,
         log_dir: "/data".into(),
         more_log_dirs: Vec::new(),
+        objects: None,
         shards: 1,
         open_mode: env::OpenMode::Buffered,
         limits: Limits {

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use broker::findings::{BUCKET, BucketStatus};
+use broker::monitor::findings::BucketStatus;
 use client::admin::{ConfigChange, Resource, ResourceKind};
 use client::{Admin, TopicPartition as Place};
 use metadata::custody::{CLAIM, COMMAND, Doubt};
+use metadata::findings::BUCKET;
 use protocol::Str;
 use types::TopicPartition;
 use world::SimEnv;

@@ -279,7 +279,7 @@ impl Process {
         };
         let build = |_| UpdateFeaturesRequest {
             timeout_ms: 1_000,
-            feature_updates: broker::FEATURES.iter().map(update).collect(),
+            feature_updates: metadata::features::SUPPORTED.iter().map(update).collect(),
             validate_only: false,
         };
         let nodes = self.admin.cluster();

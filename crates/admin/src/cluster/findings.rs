@@ -1,4 +1,4 @@
-//! Asks a broker for what it says about itself (`broker::findings`).
+//! Asks a broker for what it says about itself (`broker::monitor::findings`).
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,10 @@
 
 use env::{Clock, Env};
 use metadata::configs::agreed::Conflict;
+use metadata::findings::{
+    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, DISKS, JOURNAL_TROUBLES, KEPT_RECORDS, OPEN_LISTENERS,
+    OVERRULED_SETTINGS, REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
+};
 use metadata::{Image, SecurityProtocol};
 use protocol::Str;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
@@ -20,11 +24,6 @@ use crate::monitor::{self, ReplicaSample};
 pub use super::bucket::{BucketStatus, DisklessStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
 pub use shard::ledger::{ClientState, StateHolder};
-
-pub use metadata::findings::{
-    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, DISKS, KEPT_RECORDS, OPEN_LISTENERS, OVERRULED_SETTINGS,
-    REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
-};
 
 /// The node's [`ClientState`].
 pub const CLIENT_STATE: &str = "ottla.client.state";
@@ -107,7 +106,7 @@ pub(crate) fn describe<'a, E: Env>(
         (OPEN_LISTENERS, |it| open_listeners(it).join(",")),
         (KEPT_RECORDS, |it| dirs_with_kept_records(it).join(",")),
         (JOURNALS, |it| json!(journals(it)).to_string()),
-        (metadata::findings::JOURNAL_TROUBLES, journal_troubles),
+        (JOURNAL_TROUBLES, journal_troubles),
         (VERSION, |_| env!("CARGO_PKG_VERSION").to_owned()),
         (CONNECTIONS, |it| json!(connections(it)).to_string()),
         (OVERRULED_SETTINGS, |it| {

@@ -69,7 +69,6 @@ pub use self::shares::GivenUp;
 pub(crate) use self::spans::Recording;
 pub use self::spans::{Header, Phase, Span, SpanPartition, Tracer};
 pub use self::survey::Survey;
-pub use peers::LinkCounts;
 pub use quorum::{QuorumCounts, QuorumSample};
 pub use shard::{LogSample, ReplicaSample};
 

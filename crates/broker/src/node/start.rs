@@ -83,8 +83,7 @@ impl<E: Env> Node<E> {
         before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<Node<E>, StartError> {
         if config.features == features::SUPPORTED {
-            config.features =
-                features::of_node(config.cluster.objects.is_some(), process.links.is_some());
+            config.features = features::of_node(config.objects.is_some(), process.links.is_some());
         }
         config.check().map_err(StartError::Settings)?;
         let (ready, is_ready) = watch::channel(false);
@@ -193,8 +192,8 @@ impl<E: Env> Node<E> {
         let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
         let replication = Replication::new(replication_config(&config), image.clone());
         let (errands, errand_queue) = Errands::new();
-        let bucket = (config.cluster.objects.clone())
-            .map(|it| super::bucket::guarded(it.0, &config, applied.clone()))
+        let bucket = (config.objects.clone())
+            .map(|it| super::bucket::guarded(it, &config, applied.clone()))
             .map(|it| BucketTasks::new(&env, it, &empty, config.limits.queued_request_bytes_max));
         let tiers = bucket.as_ref().map(|it| it.tiers.clone());
         let shards = ShardTasks::start(&env, &logs, &config, &image, &replication, &tiers, errands);

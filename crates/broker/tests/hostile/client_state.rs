@@ -1,7 +1,7 @@
 //! Clients that create ever more groups, offsets, producers or transactional ids (docs/operating/client-state.md).
 
 use broker::Limits;
-use broker::findings::{CLIENT_STATE, ClientState};
+use broker::monitor::findings::{CLIENT_STATE, ClientState};
 use env::{Clock, Env};
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

@@ -95,7 +95,7 @@ impl Cluster {
             };
             world.start_node(&host(id), move |env| {
                 let mut config = config.clone();
-                config.cluster.objects = bucket.as_ref().map(|it| it.store(&env).into());
+                config.objects = bucket.as_ref().map(|it| it.store(&env));
                 let starting = Node::start(machine(env, descriptors.clone()), config);
                 let is_idle = is_idle.load(Ordering::Relaxed);
                 async move {

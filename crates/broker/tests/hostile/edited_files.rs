@@ -1,7 +1,7 @@
 //! Operators edit the keys that must be equal on all nodes, and restart.
 
-use broker::findings::OVERRULED_SETTINGS;
 use broker::{BrokerConfig, Roles};
+use metadata::findings::OVERRULED_SETTINGS;
 use protocol::DescribeConfigsRequest;
 use protocol::describe_configs_request::DescribeConfigsResource;
 

@@ -2,8 +2,8 @@
 //!
 //! Broker 1 has the coordinators and the dead letters, and broker 2 leads the tasks.
 
-use broker::findings::REMOTE_BYTES;
 use bytes::Bytes;
+use metadata::findings::REMOTE_BYTES;
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::{DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, Str};

@@ -9,7 +9,7 @@ use admin::output::{self, Output, counted, lines, rows, tell};
 use admin::progress::bytes;
 use admin::when;
 use anyhow::Result;
-use broker::findings::{CLIENT_STATE, ClientState, TIME};
+use broker::monitor::findings::{CLIENT_STATE, ClientState, TIME};
 use clap::Args;
 use client::Admin;
 use client::admin::{ClusterDescription, ConfigChange, Resource, ResourceKind};

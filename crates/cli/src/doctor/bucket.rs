@@ -6,11 +6,12 @@ use admin::cluster::findings::Findings;
 use admin::output::some;
 use admin::progress::bytes;
 use anyhow::Result;
-use broker::findings::{BUCKET, BucketStatus};
+use broker::monitor::findings::BucketStatus;
 use client::admin::Resource;
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
 use metadata::custody::Doubt;
+use metadata::findings::BUCKET;
 use protocol::Str;
 use tier::key::Key;
 

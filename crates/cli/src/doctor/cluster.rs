@@ -10,11 +10,12 @@ use admin::output::counted;
 use admin::schemas::options::RegistryOptions;
 use admin::txn::producers::Search;
 use anyhow::Result;
-use broker::findings::{OVERRULED_SETTINGS, OverruledSetting};
+use broker::monitor::findings::OverruledSetting;
 use clap::Args;
 use client::admin::Resource;
 use client::{Admin, Error};
 use env_tokio::TokioEnv;
+use metadata::findings::OVERRULED_SETTINGS;
 
 use super::{
     Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, links, queues, schemas,

@@ -7,7 +7,7 @@ use admin::cluster::findings::Findings;
 use admin::progress::bytes;
 use anyhow::Result;
 use broker::config::JOURNAL_DIR;
-use broker::findings::{JOURNALS, JournalUse};
+use broker::monitor::findings::{JOURNALS, JournalUse};
 use client::Admin;
 use env_tokio::TokioEnv;
 

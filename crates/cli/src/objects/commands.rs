@@ -9,7 +9,7 @@ use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Output, counted, rows, some, tell};
 use admin::topic;
 use anyhow::{Result, bail};
-use broker::findings::BucketStatus;
+use broker::monitor::findings::BucketStatus;
 use clap::Args;
 use client::Isolation::{ReadCommitted, ReadUncommitted};
 use client::admin::{ConfigChange, Resource, ResourceKind};

@@ -8,11 +8,12 @@ use admin::exit::Failure;
 use admin::group::lag::PartitionCounts;
 use admin::range::{self, Ends};
 use anyhow::Result;
-use broker::findings::{THROTTLED_CLIENTS, ThrottledClient};
+use broker::monitor::findings::ThrottledClient;
 use client::group::admin::{GroupDescription, MemberDescription};
 use client::{Admin, Isolation, TopicPartition};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
+use metadata::findings::THROTTLED_CLIENTS;
 use protocol::Str;
 use types::Mono;
 

@@ -1,6 +1,6 @@
 //! Metrics of the bucket, on nodes that have one.
 
-use broker::findings::{BucketStatus, StoreRequests};
+use broker::monitor::findings::{BucketStatus, StoreRequests};
 use metadata::custody::Doubt;
 
 use text::prometheus::{Labels, Text};

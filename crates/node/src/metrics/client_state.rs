@@ -1,6 +1,6 @@
 //! Metrics of the budget for the state that clients create.
 
-use broker::findings::ClientState;
+use broker::monitor::findings::ClientState;
 use text::prometheus::{Labels, Text};
 
 pub(super) fn write(text: &mut Text, state: &ClientState) {

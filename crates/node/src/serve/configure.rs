@@ -59,7 +59,7 @@ pub fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> Result<C
         let machine = Machine::this();
         let mut config = node_config::broker_config(settings, machine.cores, machine)?;
         zookeeper::check(settings, &config)?;
-        config.cluster.objects = bucket::open(settings)?.map(Into::into);
+        config.objects = bucket::open(settings)?;
         let schemas = security::configure(settings, &mut config)?;
         for listener in &config.listeners {
             if let Some((host, _)) = &listener.advertised

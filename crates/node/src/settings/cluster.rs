@@ -90,7 +90,6 @@ pub(super) fn config(
         controller_listener: (separate.is_some() || is_named).then_some(name),
         inter_broker_listener,
         host_name: Some(machine::host_name()).filter(|name| !name.is_empty()),
-        objects: None,
     })
 }
 

@@ -95,9 +95,10 @@ pub fn broker_config(settings: &Settings, cores: usize, machine: Machine) -> Res
         listeners,
         cluster_id,
         log_dir: log_dir(settings)?,
-        features: broker::FEATURES,
+        features: metadata::features::SUPPORTED,
         observer: None,
         more_log_dirs: log_dirs(settings)?.split_off(1),
+        objects: None,
         security: broker::SecurityConfig::default(),
         open_mode: match settings.get("ottla.disk.direct") {
             Some(text) if text.eq_ignore_ascii_case("false") => OpenMode::Buffered,
