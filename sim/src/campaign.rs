@@ -31,7 +31,7 @@ pub struct Campaign {
     /// The distance from one seed to the next.
     pub step: u64,
     /// What the seeds do not choose.
-    pub given: swarm::Given,
+    pub choices: swarm::Choices,
     /// Whether to count what the runs reach.
     pub coverage: bool,
     /// No seed starts after this moment.
@@ -48,7 +48,7 @@ impl Campaign {
             failures: None,
             shrink: false,
             step: 1,
-            given: swarm::Given::default(),
+            choices: swarm::Choices::default(),
             coverage: false,
             until: None,
         }
@@ -155,23 +155,14 @@ pub fn run(seeds: u64, start: u64) -> Report {
 }
 
 /// Runs a campaign. `after_seed` is called after each seed, with the description of its failure if it failed.
-pub fn run_with(campaign: &Campaign, after_seed: impl FnMut(Option<&str>)) -> Report {
-    run_chosen(campaign, &campaign.given.into(), after_seed)
-}
-
-/// The same with `choices` in the place of [`Campaign::given`].
-pub(crate) fn run_chosen(
-    campaign: &Campaign,
-    choices: &swarm::Choices,
-    mut after_seed: impl FnMut(Option<&str>),
-) -> Report {
+pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -> Report {
     let mut report = Report {
         start: campaign.start,
         ..Report::default()
     };
     for number in (0..campaign.seeds).take_while(|_| !campaign.is_over()) {
         let seed = campaign.start + number * campaign.step;
-        let scenario = choices.draw(seed);
+        let scenario = campaign.choices.draw(seed);
         let outcome = if campaign.coverage {
             let (outcome, recording) = record(&scenario);
             report.coverage.add(seed, points(&outcome, &recording));

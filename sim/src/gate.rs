@@ -15,7 +15,6 @@ use crate::faults::Fault;
 use crate::known::Known;
 use crate::range::in_threads;
 use crate::run::run_scenario;
-use crate::swarm::Choices;
 
 /// The options of `gate`.
 #[derive(Debug, Args)]
@@ -55,10 +54,7 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
         shrink: true,
         ..Campaign::new(0, args.seeds)
     };
-    merge(
-        &mut report,
-        in_threads(&campaign, &Choices::default(), args.threads),
-    );
+    merge(&mut report, in_threads(&campaign, args.threads));
     for seed in known.seeds().filter(|seed| *seed >= args.seeds) {
         merge(&mut report, run_with(&Campaign::new(seed, 1), |_| {}));
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::campaign::{Campaign, Report, merge, run_chosen};
+use crate::campaign::{Campaign, Report, merge, run_with};
 use crate::cli::{SimError, planted, seed};
 use crate::failure::write;
 use crate::oracles::name_of;
@@ -94,11 +94,12 @@ pub(crate) fn run(args: &Run) -> Result<Ran, SimError> {
     let campaign = Campaign {
         failures: Some(args.failures.clone()),
         shrink: !args.no_shrink,
+        choices: args.choices.clone(),
         coverage: args.coverage.is_some(),
         until: args.time.and_then(|it| begun.checked_add(it)),
         ..Campaign::new(start, seeds)
     };
-    let report = in_threads(&campaign, &args.choices, args.threads);
+    let report = in_threads(&campaign, args.threads);
     let ran = Ran {
         seconds: begun.elapsed().as_secs_f64(),
         holes: match args.no_holes || must_be_whole(&report, &args.choices) {
@@ -129,7 +130,7 @@ fn must_be_whole(report: &Report, choices: &swarm::Choices) -> bool {
 }
 
 /// Runs a campaign in some threads, each of which takes every so many-th seed.
-pub(crate) fn in_threads(campaign: &Campaign, choices: &swarm::Choices, threads: u64) -> Report {
+pub(crate) fn in_threads(campaign: &Campaign, threads: u64) -> Report {
     panics::quiet();
     let progress = Mutex::new((Progress::new(), 0_u64, 0_u64));
     let after_seed = |failure: Option<&str>| {
@@ -162,7 +163,7 @@ pub(crate) fn in_threads(campaign: &Campaign, choices: &swarm::Choices, threads:
             };
             scope.spawn(move || {
                 let _uncaught = Uncaught(None);
-                run_chosen(&part, choices, after_seed)
+                run_with(&part, after_seed)
             })
         });
         let parts: Vec<_> = parts.collect();
@@ -259,13 +260,13 @@ mod tests {
 
     #[test]
     fn a_long_run_of_the_general_swarm_must_have_no_holes() {
-        let (mut report, mut given) = (Report::default(), swarm::Given::default());
+        let (mut report, mut choices) = (Report::default(), swarm::Choices::default());
         report.seeds = CAMPAIGN_SEEDS - 1;
-        assert!(!must_be_whole(&report, &given.into()));
+        assert!(!must_be_whole(&report, &choices));
         report.seeds += 1;
-        assert!(must_be_whole(&report, &given.into()));
-        given.nodes = Some(1);
-        assert!(!must_be_whole(&report, &given.into()));
+        assert!(must_be_whole(&report, &choices));
+        choices.nodes = Some(1);
+        assert!(!must_be_whole(&report, &choices));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use ottla_sim::planted::BUGS;
 use ottla_sim::rig::Rig;
 use ottla_sim::run::run_scenario;
 use ottla_sim::scenario::{Operation, WorldFaults};
-use ottla_sim::swarm::{self, Given};
+use ottla_sim::swarm::Choices;
 use ottla_sim::{Scenario, TraceOptions};
 
 /// It asserts nothing itself.
@@ -49,9 +49,9 @@ fn a_broken_promise_to_a_client_breaks_its_invariant() {
         let is_timed = |key| configs.is_some_and(|it| it.contains_key(key));
         is_timed("retention.ms") && is_timed("segment.ms") && !it.consumers.is_empty()
     };
-    let one_node = Given {
+    let one_node = Choices {
         nodes: Some(1),
-        ..Given::default()
+        ..Choices::default()
     };
     for (name, invariant, suits) in [
         ("group-commit-drops-leader-epoch", "G19", has_clerk),
@@ -59,7 +59,7 @@ fn a_broken_promise_to_a_client_breaks_its_invariant() {
         ("fetch-earliest-offset-is-zero", "X15", deletes),
         ("retention-deletes-one-too-many", "X16", expires),
     ] {
-        let drawn = (0..20_000).map(|seed| swarm::draw_with(seed, one_node));
+        let drawn = (0..20_000).map(|seed| one_node.draw(seed));
         let calm = drawn
             .filter(|it| suits(it) && it.bucket.is_none())
             .map(|it| Scenario {

@@ -44,11 +44,11 @@ fn a_few_seeds_pass() {
 
 /// A run with one group, without any faults except these.
 fn with_faults(faults: Vec<Planned>) -> Scenario {
-    let one_node = swarm::Given {
+    let one_node = swarm::Choices {
         nodes: Some(1),
-        ..swarm::Given::default()
+        ..swarm::Choices::default()
     };
-    let drawn = (0..).map(|seed| swarm::draw_with(seed, one_node));
+    let drawn = (0..).map(|seed| one_node.draw(seed));
     let found = drawn.into_iter().find(|scenario| {
         let mild = !scenario.world.damage && !scenario.world.disk_errors;
         let is_plain = scenario.pipeline.is_none()

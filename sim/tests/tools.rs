@@ -61,13 +61,13 @@ fn read(dir: &Path, name: &str) -> String {
 fn a_recording_changes_nothing_and_pairs_the_messages() {
     let mut families = BTreeSet::new();
     let draw = |(nodes, transactions, secure)| {
-        let given = swarm::Given {
+        let choices = swarm::Choices {
             nodes: Some(nodes),
             transactions,
             secure,
-            ..swarm::Given::default()
+            ..swarm::Choices::default()
         };
-        swarm::draw_with(0, given)
+        choices.draw(0)
     };
     for scenario in [(3, false, false), (1, true, false), (2, false, true)].map(draw) {
         let (plain, _) = run_scenario(&scenario, TraceOptions::default());

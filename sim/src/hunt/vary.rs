@@ -8,7 +8,7 @@ use world::seed::{ChaCha8Rng, Draw};
 use crate::faults::ambush::{Cue, Mark};
 use crate::faults::{Planned, Target};
 use crate::scenario::Scenario;
-use crate::swarm::{self, Given};
+use crate::swarm::{self, Choices};
 
 /// Above this, faults are no longer added.
 const FAULTS_MAX: usize = 40;
@@ -55,11 +55,11 @@ fn change(scenario: &mut Scenario, rng: &mut ChaCha8Rng) {
             ..faults[index].clone()
         }),
         _ => {
-            let given = Given {
+            let choices = Choices {
                 nodes: u8::try_from(nodes).ok(),
-                ..Given::default()
+                ..Choices::default()
             };
-            let mut others = swarm::draw_with(rng.word(), given).faults;
+            let mut others = choices.draw(rng.word()).faults;
             others.retain(|planned| planned.fault.keeps_data());
             if !others.is_empty() {
                 let other = others.swap_remove(rng.index(others.len()));

@@ -2,47 +2,53 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::features::{self, Feature};
-use super::{Drawn, Given, pairs};
+use super::{Drawn, Story, features, pairs, stories};
 use crate::cli::SimError;
 use crate::scenario::Scenario;
 
-/// What the seed does not choose: [`Given`], and the features.
+/// What the seed does not choose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
-pub(crate) struct Choices {
-    #[command(flatten)]
-    pub given: Given,
+pub struct Choices {
+    /// Number of nodes. Without it, each seed chooses 1 to 5.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
+    pub nodes: Option<u8>,
+    /// Run transactions and the groups that read them in every seed.
+    #[arg(long)]
+    pub transactions: bool,
+    /// Run a share group in every seed.
+    #[arg(long)]
+    pub queues: bool,
+    /// Let a disk misdirect writes in every seed that allows it.
+    #[arg(long)]
+    pub misdirect: bool,
+    /// Plan this chain of events in every seed, or add the features that lead to it.
+    #[arg(long, value_name = "NAME", value_parser = stories::parser(), conflicts_with_all = ["nodes", "transactions", "queues", "misdirect", "secure"])]
+    pub story: Option<&'static Story>,
+    /// Run with authentication, ACLs and quotas in every seed that allows it.
+    #[arg(long)]
+    pub secure: bool,
     /// Run with a bucket and tiered topics in every seed.
     #[arg(long, conflicts_with = "story")]
-    tiered: bool,
+    pub tiered: bool,
     /// Run with a bucket and diskless topics in every seed.
     #[arg(long, conflicts_with = "story")]
-    diskless: bool,
+    pub diskless: bool,
     /// Add these features to every seed, with commas between their names.
     #[arg(long, value_name = "FEATURES", value_delimiter = ',', value_parser = features::parser(), conflicts_with = "story")]
-    with: Vec<&'static Feature>,
+    pub with: Vec<&'static str>,
     /// Draw every seed at random, and give none to a story.
     #[arg(long, conflicts_with = "story")]
-    no_stories: bool,
-}
-
-impl From<Given> for Choices {
-    fn from(given: Given) -> Choices {
-        Choices {
-            given,
-            ..Choices::default()
-        }
-    }
+    pub no_stories: bool,
 }
 
 impl Choices {
     /// Whether the seeds choose everything.
-    pub fn is_general(&self) -> bool {
+    pub(crate) fn is_general(&self) -> bool {
         *self == Choices::default()
     }
 
     /// Refuses features that no scenario has together.
-    pub fn check(&self) -> Result<(), SimError> {
+    pub(crate) fn check(&self) -> Result<(), SimError> {
         let missing = self.draw_with_features(0).lacks(&self.required());
         if missing.is_empty() {
             return Ok(());
@@ -54,21 +60,24 @@ impl Choices {
     }
 
     /// Makes the scenario of a seed.
+    #[must_use]
     pub fn draw(&self, seed: u64) -> Scenario {
         self.draw_with_features(seed).scenario
     }
 
     pub(super) fn draw_with_features(&self, seed: u64) -> Drawn {
-        let in_turn = super::stories::of_seed(seed).filter(|_| self.is_general());
-        if let Some(story) = self.given.story.or(in_turn) {
+        let in_turn = stories::of_seed(seed).filter(|_| self.is_general());
+        if let Some(story) = self.story.or(in_turn) {
             let (scenario, features) = (story.draw(seed), Vec::new());
             return Drawn { scenario, features };
         }
-        let required = self.required();
-        match pairs::row_of(seed).filter(|_| self.given == Given::default() && required.is_empty())
-        {
+        let with_stories = Choices {
+            no_stories: false,
+            ..self.clone()
+        };
+        match pairs::row_of(seed).filter(|_| with_stories.is_general()) {
             Some(row) => super::draw_row(seed, row),
-            None => super::draw_having(seed, self.given, &required),
+            None => super::draw_having(seed, self, &self.required()),
         }
     }
 
@@ -77,7 +86,7 @@ impl Choices {
             (self.tiered || self.diskless, "tiered"),
             (self.diskless, "diskless"),
         ];
-        let mut required: Vec<_> = self.with.iter().map(|it| it.name).collect();
+        let mut required = self.with.clone();
         required.extend(flags.iter().filter(|it| it.0).map(|it| it.1));
         required
     }
@@ -86,20 +95,19 @@ impl Choices {
 /// The options as they are typed, each after a space.
 impl Display for Choices {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let given = self.given;
         let flag = |is_set: bool, name: &str| is_set.then(|| name.to_owned());
         let options = [
-            given.nodes.map(|it| format!("nodes {it}")),
-            flag(given.transactions, "transactions"),
-            flag(given.queues, "queues"),
-            flag(given.misdirect, "misdirect"),
-            given.story.map(|it| format!("story {}", it.name)),
-            flag(given.secure, "secure"),
+            self.nodes.map(|it| format!("nodes {it}")),
+            flag(self.transactions, "transactions"),
+            flag(self.queues, "queues"),
+            flag(self.misdirect, "misdirect"),
+            self.story.map(|it| format!("story {}", it.name)),
+            flag(self.secure, "secure"),
             flag(self.tiered, "tiered"),
             flag(self.diskless, "diskless"),
             flag(self.no_stories, "no-stories"),
         ];
-        let features = self.with.iter().map(|it| format!("with {}", it.name));
+        let features = self.with.iter().map(|it| format!("with {it}"));
         (options.into_iter().flatten().chain(features)).try_for_each(|it| write!(f, " --{it}"))
     }
 }
@@ -112,16 +120,13 @@ mod tests {
     fn each_feature_can_be_required_unless_the_cluster_forbids_it() {
         let with = |feature, nodes| Choices {
             with: vec![feature],
-            ..Choices::from(Given {
-                nodes,
-                ..Given::default()
-            })
+            nodes,
+            ..Choices::default()
         };
         for feature in features::all() {
-            assert!(with(feature, None).check().is_ok(), "{}", feature.name);
+            assert!(with(feature.name, None).check().is_ok(), "{}", feature.name);
         }
-        let absences = features::all().find(|it| it.name == "absences").unwrap();
-        let error = with(absences, Some(1)).check().unwrap_err().to_string();
+        let error = with("absences", Some(1)).check().unwrap_err().to_string();
         assert!(error.contains("--nodes 1 --with absences"), "{error}");
     }
 }

@@ -381,9 +381,9 @@ pub(super) fn all() -> impl Iterator<Item = &'static Feature> {
 }
 
 /// Reads the name of a feature.
-pub(super) fn parser() -> impl TypedValueParser<Value = &'static Feature> {
+pub(super) fn parser() -> impl TypedValueParser<Value = &'static str> {
     PossibleValuesParser::new(all().map(|it| PossibleValue::new(it.name).help(it.about)))
-        .map(|name| all().find(|it| it.name == name).expect("it is listed"))
+        .map(|name| all().find(|it| it.name == name).expect("it is listed").name)
 }
 
 pub(super) fn is_alone(scenario: &Scenario) -> bool {

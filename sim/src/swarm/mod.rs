@@ -27,7 +27,7 @@ mod tiers;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
-pub(crate) use self::choices::Choices;
+pub use self::choices::Choices;
 use self::features::{COPY, Feature, GROUP, MIXED, PROTOCOLS, QUEUE, SECURE};
 pub use self::stories::Story;
 use crate::faults::kinds::PowerLoss;
@@ -48,44 +48,15 @@ impl Size {
     }
 }
 
-/// What the seed does not choose.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
-pub struct Given {
-    /// Number of nodes. Without it, each seed chooses 1 to 5.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
-    pub nodes: Option<u8>,
-    /// Run transactions and the groups that read them in every seed.
-    #[arg(long)]
-    pub transactions: bool,
-    /// Run a share group in every seed.
-    #[arg(long)]
-    pub queues: bool,
-    /// Let a disk misdirect writes in every seed that allows it.
-    #[arg(long)]
-    pub misdirect: bool,
-    /// Plan this chain of events in every seed, or add the features that lead to it.
-    #[arg(long, value_name = "NAME", value_parser = stories::parser(), conflicts_with_all = ["nodes", "transactions", "queues", "misdirect", "secure"])]
-    pub story: Option<&'static Story>,
-    /// Run with authentication, ACLs and quotas in every seed that allows it.
-    #[arg(long)]
-    pub secure: bool,
-}
-
 /// Makes the scenario of a seed.
 #[must_use]
 pub fn draw(seed: u64) -> Scenario {
-    draw_with(seed, Given::default())
+    Choices::default().draw(seed)
 }
 
 /// Whether this seed tells a story in the general swarm.
 pub(crate) fn has_story(seed: u64) -> bool {
     stories::of_seed(seed).is_some()
-}
-
-/// Like [`draw`], with some choices made.
-#[must_use]
-pub fn draw_with(seed: u64, given: Given) -> Scenario {
-    Choices::from(given).draw(seed)
 }
 
 /// A scenario, and the features that were added to it. A story has none.
@@ -102,9 +73,9 @@ impl Drawn {
 }
 
 /// Draws until a scenario can have the `required` features. It can lack some in the end.
-fn draw_having(seed: u64, given: Given, required: &[&'static str]) -> Drawn {
+fn draw_having(seed: u64, choices: &Choices, required: &[&'static str]) -> Drawn {
     let all: Vec<_> = features::all().collect();
-    draw_among(seed, given, &all, required)
+    draw_among(seed, choices, &all, required)
 }
 
 /// Draws a scenario with the features of a row. It has many already, so only a single node gets some uncommon others.
@@ -114,21 +85,21 @@ fn draw_row(seed: u64, row: &pairs::Row) -> Drawn {
     some.retain(|it| {
         row.features.contains(&it.name) || it.is_common() || (row.nodes == 1 && rng.chance(250_000))
     });
-    let given = Given {
+    let choices = Choices {
         nodes: Some(row.nodes),
-        ..Given::default()
+        ..Choices::default()
     };
-    draw_among(seed, given, &some, &row.features)
+    draw_among(seed, &choices, &some, &row.features)
 }
 
-fn draw_among(seed: u64, given: Given, all: &[&Feature], required: &[&'static str]) -> Drawn {
+fn draw_among(seed: u64, choices: &Choices, all: &[&Feature], required: &[&'static str]) -> Drawn {
     let others = &mut Mixer::new(seed).with("another try").stream();
-    let mut drawn = draw_at_random(seed, given, all, required);
+    let mut drawn = draw_at_random(seed, choices, all, required);
     for _ in 0..TRIES_MAX {
         if drawn.lacks(required).is_empty() {
             break;
         }
-        drawn = draw_at_random(others.word(), given, all, required);
+        drawn = draw_at_random(others.word(), choices, all, required);
     }
     (drawn.scenario.seed, drawn.scenario.schedule) = (seed, seed);
     drawn
@@ -137,7 +108,7 @@ fn draw_among(seed: u64, given: Given, all: &[&Feature], required: &[&'static st
 /// Draws a scenario with some of the `features`, and with the `required` ones that suit it.
 fn draw_at_random(
     seed: u64,
-    given: Given,
+    choices: &Choices,
     features: &[&Feature],
     required: &[&'static str],
 ) -> Drawn {
@@ -149,20 +120,20 @@ fn draw_at_random(
         93..97 => 4,
         _ => 5,
     };
-    let nodes = usize::from(given.nodes.unwrap_or(drawn));
+    let nodes = usize::from(choices.nodes.unwrap_or(drawn));
     let mut wanted = features.to_vec();
     wanted.retain(|feature| match feature.name {
         name if required.contains(&name) => true,
-        COPY if given.transactions => true,
-        QUEUE if given.queues => true,
+        COPY if choices.transactions => true,
+        QUEUE if choices.queues => true,
         // A full disk excludes the queue.
-        "full-disk" if given.queues => false,
-        SECURE if given.secure => true,
+        "full-disk" if choices.queues => false,
+        SECURE if choices.secure => true,
         _ => feature.is_drawn(seed, nodes),
     });
     let wants = |name| wanted.iter().any(|it| it.name == name);
     let has_coordinators = [COPY, GROUP, PROTOCOLS, QUEUE].into_iter().any(wants);
-    let mut scenario = draw_plain(seed, nodes, given, has_coordinators, required);
+    let mut scenario = draw_plain(seed, nodes, choices, has_coordinators, required);
     if has_coordinators {
         scenario.cluster.begins_old = false;
         if !wants(MIXED) {
@@ -189,13 +160,13 @@ fn stream(seed: u64, part: &str) -> ChaCha8Rng {
 fn draw_plain(
     seed: u64,
     nodes: usize,
-    given: Given,
+    choices: &Choices,
     has_coordinators: bool,
     required: &[&str],
 ) -> Scenario {
     let needs = |names: &[&str]| names.iter().any(|it| required.contains(it));
     let (must_hide, must_damage) = (
-        given.misdirect || needs(&["twins"]),
+        choices.misdirect || needs(&["twins"]),
         needs(&["twins", "one-damage"]),
     );
     let stream = |part| stream(seed, part);
@@ -209,9 +180,10 @@ fn draw_plain(
     cluster.second_log_dir |= nodes > 1 && needs(&["moving-logs"]);
     // The pipeline and the queue end at damage that no copy makes up for, so they seldom get any.
     let may_lose = !has_coordinators || must_damage || stream("loss").chance(150_000);
-    let damage =
-        (rng.chance(if nodes == 1 { 350_000 } else { 200_000 }) || given.misdirect || must_damage)
-            && ((nodes == 1 && may_lose) || cluster.survives_a_disk());
+    let damage = (rng.chance(if nodes == 1 { 350_000 } else { 200_000 })
+        || choices.misdirect
+        || must_damage)
+        && ((nodes == 1 && may_lose) || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
     let can_hide = nodes == 1 || cluster.nodes[cluster.fragile].role == Role::Broker;
     let mut scenario = Scenario {
@@ -333,11 +305,11 @@ mod tests {
 
     #[test]
     fn the_exactly_once_copy_meets_every_fault() {
-        let given = Given {
+        let choices = Choices {
             transactions: true,
-            ..Given::default()
+            ..Choices::default()
         };
-        let faults = (0..5_000).flat_map(|seed| draw_with(seed, given).faults);
+        let faults = (0..5_000).flat_map(|seed| choices.draw(seed).faults);
         let mut names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
         // The copy seldom gets damage on a single node, so these need more seeds.
         names.extend(["damaged-epoch", "damaged-replay", "lose-journal"]);

@@ -14,7 +14,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use super::features::BASICS;
-use super::{Given, draw_at_random};
+use super::{Choices, draw_at_random};
 use crate::scenario::Scenario;
 
 /// A chain of events.
@@ -65,13 +65,13 @@ pub(super) fn of_seed(seed: u64) -> Option<&'static Story> {
 impl Story {
     pub(super) fn draw(&self, seed: u64) -> Scenario {
         let rng = &mut Mixer::new(seed).with("story").stream();
-        let given = Given {
+        let choices = Choices {
             nodes: Some(self.nodes),
-            ..Given::default()
+            ..Choices::default()
         };
         let basics: Vec<_> = BASICS.iter().collect();
         let mut scenario = (0..100_000)
-            .map(|_| draw_at_random(rng.below(u64::MAX), given, &basics, &[]).scenario)
+            .map(|_| draw_at_random(rng.below(u64::MAX), &choices, &basics, &[]).scenario)
             .find(self.suits)
             .expect("some scenarios suit each story");
         (scenario.seed, scenario.schedule) = (seed, seed);
