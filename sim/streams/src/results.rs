@@ -243,7 +243,9 @@ async fn repeat(task: &mut Task, stores: &Stores, step: Step) -> Result<(), Task
             task.push(input, record);
             task.set_position(input, position, false);
             // A format may have to fetch something before it can read the record.
-            while task.step(stores, now, 1)? == 0 && (task.has_calls() || task.has_to_catch_up()) {
+            while task.step(stores, now, 1, None)? == 0
+                && (task.has_calls() || task.has_to_catch_up())
+            {
                 match task.has_calls() {
                     true => finish_calls(task, stores).await?,
                     false => task.catch_up(stores)?,

@@ -362,11 +362,11 @@ impl Running {
         if self.observer.is_none() {
             return self
                 .task
-                .step_until(&slice.view, slice.now, records_max, &slice.is_over);
+                .step(&slice.view, slice.now, records_max, Some(&slice.is_over));
         }
         // An observer learns of each record.
         for count in 0..records_max {
-            let stepped = self.task.step(&slice.view, slice.now, 1)?;
+            let stepped = self.task.step(&slice.view, slice.now, 1, None)?;
             self.observe_times();
             if let Some((input, record)) = self.task.take_taken() {
                 self.observe(Event::Took(self.task.id(), input, &record, slice.now));

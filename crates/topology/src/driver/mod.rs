@@ -394,14 +394,14 @@ impl TestDriver {
                     .expect("only inputs are queued");
                 let index = subtopology * self.partitions as usize + record.at.partition as usize;
                 self.tasks[index].push(input, record);
-                self.with_task(index, |task, state| task.step(state, now, usize::MAX))?;
+                self.with_task(index, |task, state| task.step(state, now, usize::MAX, None))?;
             }
             let mut has_progress = false;
             for index in 0..self.tasks.len() {
                 self.with_task(index, |task, state| {
                     if task.poll_calls(state, cx)?.is_ready() {
                         has_progress = true;
-                        task.step(state, now, usize::MAX)?;
+                        task.step(state, now, usize::MAX, None)?;
                     }
                     Ok(())
                 })?;
@@ -442,7 +442,7 @@ impl TestDriver {
         let result = run(task, &state)?;
         while task.has_to_catch_up() {
             task.catch_up(&state)?;
-            task.step(&state, self.now, usize::MAX)?;
+            task.step(&state, self.now, usize::MAX, None)?;
         }
         task.flush_caches(&state)?;
         self.late.extend(task.take_late());

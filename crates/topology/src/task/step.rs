@@ -17,7 +17,7 @@ use crate::state::State;
 impl Task {
     /// Processes up to `records_max` records in the order of their timestamps, and returns how many.
     /// Fewer means that the task waits for an input, for [`Task::poll_calls`] or for
-    /// [`Task::catch_up`].
+    /// [`Task::catch_up`], or that `is_over` was set during the last record.
     ///
     /// # Errors
     /// A record is bad and there are no dead letters, or the state cannot be read.
@@ -29,20 +29,7 @@ impl Task {
         state: &dyn State,
         now: TimestampMs,
         records_max: usize,
-    ) -> Result<usize, TaskError> {
-        self.step_until(state, now, records_max, &AtomicBool::new(false))
-    }
-
-    /// As [`Task::step`], but it also ends after the record during which `is_over` is set.
-    ///
-    /// # Errors
-    /// As [`Task::step`].
-    pub fn step_until(
-        &mut self,
-        state: &dyn State,
-        now: TimestampMs,
-        records_max: usize,
-        is_over: &AtomicBool,
+        is_over: Option<&AtomicBool>,
     ) -> Result<usize, TaskError> {
         let plan = self.plan.clone();
         let sources = &plan.subtopologies()[self.id.subtopology].sources;
@@ -50,7 +37,8 @@ impl Task {
         let mut count = 0;
         loop {
             self.punctuate_as_in_java(&plan, state)?;
-            let is_done = count == records_max || (count > 0 && is_over.load(Ordering::Relaxed));
+            let is_cut_short = count > 0 && is_over.is_some_and(|it| it.load(Ordering::Relaxed));
+            let is_done = count == records_max || is_cut_short;
             if is_done || self.waiting.is_waiting() || self.calls.is_full() {
                 return Ok(count);
             }

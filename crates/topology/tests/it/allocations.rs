@@ -42,7 +42,7 @@ fn per_record(add: impl FnOnce(&Topology)) -> usize {
         task.push(0, record.clone());
     }
     let before = ALLOCATIONS.get();
-    assert_eq!(task.step(&state, NOW, 1000), Ok(1000));
+    assert_eq!(task.step(&state, NOW, 1000, None), Ok(1000));
     task.take_commit(&state).unwrap();
     (ALLOCATIONS.get() - before) / 1000
 }

@@ -44,7 +44,7 @@ fn letters(plan: &Plan, value_bytes: usize) -> Vec<ProducerRecord> {
     let mut input = record("in", 7, "a", 0);
     input.value = Some(Bytes::from("x".repeat(value_bytes)));
     task.push(0, input);
-    assert_eq!(task.step(&state, NOW, 1), Ok(1));
+    assert_eq!(task.step(&state, NOW, 1, None), Ok(1));
     assert_eq!(task.take_commit(&state).unwrap().changelog, []);
     task.outputs().map(|it| it.record).collect()
 }

@@ -154,7 +154,7 @@ fn a_cache_passes_on_the_last_value_with_the_first_old_one() {
         records
             .iter()
             .for_each(|(key, value)| task.push(0, record("in", *value, key, 0)));
-        task.step(&state, NOW, 9).unwrap();
+        task.step(&state, NOW, 9, None).unwrap();
         task.flush_caches(&state).unwrap();
         state.apply(task.take_commit(&state).unwrap().changes);
         task.outputs()

@@ -38,7 +38,7 @@ pub fn promise(end: i64, time: i64) -> Promise {
 }
 
 pub fn work(task: &mut Task, state: &MemoryState) {
-    while task.step(state, NOW, usize::MAX).unwrap() > 0 || task.has_to_catch_up() {
+    while task.step(state, NOW, usize::MAX, None).unwrap() > 0 || task.has_to_catch_up() {
         task.catch_up(state).unwrap();
     }
 }
@@ -94,7 +94,7 @@ fn sort(log: &[ConsumerRecord], dice: &mut Dice, crashes: bool, lies: bool) -> (
             fetched += records.len();
             assert!(task.queued(0) < 200 + end / 4, "{}", task.queued(0));
         }
-        task.step(&state, NOW, 1 + dice.below(30)).unwrap();
+        task.step(&state, NOW, 1 + dice.below(30), None).unwrap();
         if dice.below(3) == 0 {
             let commit = task.take_commit(&state).unwrap();
             let value = |it: &[u8]| i64::from_be_bytes(it.try_into().unwrap());

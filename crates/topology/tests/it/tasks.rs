@@ -78,7 +78,7 @@ fn offsets(commit: &Commit) -> Vec<i64> {
 fn a_task_takes_the_oldest_record_and_waits_for_an_input_with_lag() {
     let (mut task, state) = (start(&merging()), MemoryState::default());
     let step = |task: &mut Task| {
-        task.step(&state, NOW, 100).unwrap();
+        task.step(&state, NOW, 100, None).unwrap();
         Vec::from_iter(task.outputs().map(|it| it.record.timestamp.unwrap().0))
     };
     for (offset, time) in [(0, 1), (1, 5), (3, 9)] {
@@ -111,7 +111,7 @@ fn a_task_does_not_wait_for_a_partition_that_does_not_exist() {
     let (mut task, state) = (start(&merging()), MemoryState::default());
     task.set_absent(1);
     task.push(0, record("a", 0, "k", 0));
-    assert_eq!(task.step(&state, NOW, 100), Ok(1));
+    assert_eq!(task.step(&state, NOW, 100, None), Ok(1));
     assert_eq!(offsets(&task.take_commit(&state).unwrap()), [1]);
 }
 
@@ -122,8 +122,8 @@ fn a_commit_has_the_last_value_of_each_key_and_queries_see_only_that() {
     for (offset, key) in (0..).zip(["b", "a", "b", "c", "b"]) {
         task.push(0, record("in", offset, key, offset));
     }
-    assert_eq!(task.step(&state, NOW, 4), Ok(4));
-    assert_eq!(task.step(&state, NOW, 4), Ok(1));
+    assert_eq!(task.step(&state, NOW, 4, None), Ok(4));
+    assert_eq!(task.step(&state, NOW, 4, None), Ok(1));
     assert!(task.buffered_bytes() > 3 * 9);
     assert_eq!(sums.get(&plan, &state, &"b".to_owned()), Ok(None));
     let commit = task.take_commit(&state).unwrap();
@@ -151,7 +151,7 @@ fn windows_expire_in_the_active_task_and_in_a_standby() {
         // Each tenth record has expired before it is written.
         let time = if offset % 10 == 9 { offset / 2 } else { offset };
         task.push(0, record("in", offset, &(offset % 17).to_string(), time));
-        task.step(&active, NOW, 1).unwrap();
+        task.step(&active, NOW, 1, None).unwrap();
         let commit = task.take_commit(&active).unwrap();
         assert!(
             commit
@@ -236,7 +236,7 @@ fn a_failed_read_makes_no_dead_letter() {
     let mut task = Task::new(&summing(), ID, &options, &[], NOW).unwrap();
     task.push(0, record("in", 0, "a", 0));
     assert!(matches!(
-        task.step(&Broken, NOW, 1),
+        task.step(&Broken, NOW, 1, None),
         Err(TaskError::State(_))
     ));
     assert_eq!(task.outputs().len(), 0);
@@ -254,6 +254,6 @@ fn a_slice_ends_after_the_record_during_which_its_time_is_up() {
     });
     let (mut task, state) = (start(&plan), MemoryState::default());
     (0..9).for_each(|offset| task.push(0, record("in", offset, "a", 0)));
-    let counts = [(); 2].map(|()| task.step_until(&state, NOW, 9, &is_over).unwrap());
+    let counts = [(); 2].map(|()| task.step(&state, NOW, 9, Some(&is_over)).unwrap());
     assert_eq!(counts, [3, 1]);
 }

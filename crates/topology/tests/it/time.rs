@@ -128,7 +128,7 @@ fn a_promise_closes_many_windows_in_several_steps() {
     (0..2_500).for_each(|number| task.push(0, record("in", number, "a", 100 + number * 100)));
     assert_eq!(work(&mut task, &state), [""; 0]);
     task.promise(0, promise(0, task.newest().0));
-    task.step(&state, NOW, 1).unwrap();
+    task.step(&state, NOW, 1, None).unwrap();
     let mut all = BTreeSet::new();
     while task.has_to_catch_up() {
         task.catch_up(&state).unwrap();
@@ -224,7 +224,7 @@ fn the_time_of_the_payload_orders_the_inputs() {
         task.push(1, record("rows", 10, "a", 900));
         task.push(1, record("rows", 30, "a", 901));
         task.set_absent(0);
-        assert_eq!(task.step(&state, NOW, 9), Ok(3));
+        assert_eq!(task.step(&state, NOW, 9, None), Ok(3));
         let outputs: Vec<_> = task
             .outputs()
             .map(|it| (it.record.value.unwrap()[7], it.record.timestamp.unwrap().0))
