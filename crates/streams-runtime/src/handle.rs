@@ -72,11 +72,10 @@ pub struct Owner {
 pub trait Queryable<K> {
     /// The name of the store.
     fn name(&self) -> &str;
-    /// The partition of a key.
+    /// The partition of a key. See [`Store::partition_of`].
     fn partition_of(&self, key: &K, partitions: i32) -> std::result::Result<i32, TaskError>;
 
-    /// The partition of a key with the partitioner of the store's input.
-    #[doc(hidden)]
+    /// The partition of a key, with the partitioner from `plan`. See [`Store::partition_in`].
     fn partition_in(
         &self,
         _plan: &Plan,
@@ -87,7 +86,6 @@ pub trait Queryable<K> {
     }
 
     /// Whether this partition of the store has the key.
-    #[doc(hidden)]
     fn has(
         &self,
         _plan: &Plan,

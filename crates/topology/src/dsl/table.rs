@@ -203,7 +203,7 @@ impl<K: Data, V: Data> Table<K, V> {
     /// The store, if the table has one of keys and values.
     #[must_use]
     pub fn store(&self) -> Option<Store<K, V>> {
-        self.store.clone()
+        Some(self.store.as_ref()?.of_graph(&self.place.graph))
     }
 
     pub(super) fn demand_old_values(&self) {

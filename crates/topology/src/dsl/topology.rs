@@ -172,7 +172,7 @@ impl Topology {
     ) -> Store<K::Item, V::Item> {
         self.graph
             .edit(|graph| graph.add_store(name, Layout::KeyValue));
-        Store::named(name, keys, values)
+        Store::named(name, keys, values).of_graph(&self.graph)
     }
 
     /// As [`Topology::store`], but an entry expires when the time of the store's processors is `ttl`
@@ -212,7 +212,7 @@ impl Topology {
                 .expiries
                 .push(Declared::new(store, index, millis(ttl)));
         });
-        Store::named(name, keys, values)
+        Store::named(name, keys, values).of_graph(&self.graph)
     }
 
     /// Gives the topic `APP-name-repartition` so many partitions, and so sets the number of the
@@ -275,6 +275,8 @@ impl Topology {
     /// # Errors
     /// The error names the first operator that is wrong.
     pub fn build(self) -> Result<Plan, BuildError> {
-        Plan::new(self.graph.take())
+        let plan = Plan::new(self.graph.take())?;
+        self.graph.partitioners.set(plan.stores());
+        Ok(plan)
     }
 }

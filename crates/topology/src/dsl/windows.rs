@@ -204,7 +204,7 @@ impl<K: Data, V: Data> WindowedTable<K, V> {
     /// The store, for queries.
     #[must_use]
     pub fn windows(&self) -> WindowStore<K, V> {
-        self.store.clone()
+        WindowStore(self.store.0.of_graph(&self.table.place.graph))
     }
 }
 

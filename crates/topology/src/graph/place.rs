@@ -9,6 +9,7 @@ use client::{ConsumerRecord, Str};
 use super::flow::Timing;
 use super::{Clock, ClockId, Graph, Keeper, NodeId, SlotId, Topic};
 use crate::error::Flow;
+use crate::partitioner::StorePartitioners;
 use crate::state::StoreId;
 use crate::state::history::LateHistory;
 use crate::state::layout::Layout;
@@ -16,15 +17,21 @@ use crate::task::work::Cx;
 
 /// The graph, until `build` takes it.
 #[derive(Clone)]
-pub(crate) struct Shared(Arc<Mutex<Option<Graph>>>);
+pub(crate) struct Shared {
+    graph: Arc<Mutex<Option<Graph>>>,
+    pub partitioners: StorePartitioners,
+}
 
 impl Shared {
     pub fn new(graph: Graph) -> Shared {
-        Shared(Arc::new(Mutex::new(Some(graph))))
+        Shared {
+            graph: Arc::new(Mutex::new(Some(graph))),
+            partitioners: StorePartitioners::default(),
+        }
     }
 
     pub fn edit<T>(&self, change: impl FnOnce(&mut Graph) -> T) -> T {
-        let mut graph = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut graph = self.graph.lock().unwrap_or_else(PoisonError::into_inner);
         change(
             graph
                 .as_mut()
@@ -33,12 +40,12 @@ impl Shared {
     }
 
     pub fn take(&self) -> Graph {
-        let mut graph = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut graph = self.graph.lock().unwrap_or_else(PoisonError::into_inner);
         graph.take().expect("`build` consumes the topology")
     }
 
     pub fn is(&self, other: &Shared) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        Arc::ptr_eq(&self.graph, &other.graph)
     }
 }
 

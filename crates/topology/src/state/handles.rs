@@ -3,8 +3,6 @@
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use client::producer::partitioner::partition_of_key;
-
 use super::buffer::{View, well_formed};
 use super::layout::{self, Layout};
 use super::scan::Scan;
@@ -15,7 +13,9 @@ use crate::error::{Fault, TaskError};
 use crate::formats::codec::{Codec, Origin};
 use crate::formats::split_first_long;
 use crate::formats::windowed::Windowed;
+use crate::graph::place::Shared;
 use crate::graph::plan::Plan;
+use crate::partitioner::{Partitioner, StorePartitioners};
 
 /// A store of keys and values: that of a table, of a global table, or of processors.
 #[derive(Clone)]
@@ -23,6 +23,7 @@ pub struct Store<K, V> {
     pub(crate) name: Arc<str>,
     pub(crate) keys: Codec<K>,
     pub(crate) values: Codec<V>,
+    partitioners: StorePartitioners,
 }
 
 /// The store of an aggregate with time windows or sessions.
@@ -56,6 +57,15 @@ impl<K: Data, V: Data> Store<K, V> {
             name: name.into(),
             keys,
             values,
+            partitioners: StorePartitioners::default(),
+        }
+    }
+
+    /// The handle for the application, which learns its partitioner when `graph` is built.
+    pub(crate) fn of_graph(&self, graph: &Shared) -> Store<K, V> {
+        Store {
+            partitioners: graph.partitioners.clone(),
+            ..self.clone()
         }
     }
 
@@ -65,23 +75,34 @@ impl<K: Data, V: Data> Store<K, V> {
         &self.name
     }
 
-    /// The partition of this key with Java's partitioner.
+    /// The partition of this key, by the partitioner of the store's input.
+    ///
+    /// The handle learns that partitioner from [`Topology::build`](crate::Topology::build). Until then
+    /// it uses Java's, and so does a handle from [`Store::named`]: see [`Store::partition_in`].
     ///
     /// # Errors
     /// The key cannot be written.
     pub fn partition_of(&self, key: &K, partitions: i32) -> Result<i32, TaskError> {
-        Ok(partition_of_key(&self.partition_key(key)?, partitions))
+        self.partition_by(self.partitioners.of(&self.name), key, partitions)
     }
 
-    /// The partition of this key with the partitioner of the store's input.
-    #[doc(hidden)]
+    /// As [`Store::partition_of`], for any handle: it takes the partitioner from `plan`.
+    ///
+    /// # Errors
+    /// The key cannot be written.
     pub fn partition_in(&self, plan: &Plan, key: &K, partitions: i32) -> Result<i32, TaskError> {
-        match plan.store(&self.name) {
-            Some(spec) => Ok(spec
-                .partitioner
-                .partition(&self.partition_key(key)?, partitions)),
-            None => self.partition_of(key, partitions),
-        }
+        let partitioner = plan.store(&self.name).map(|spec| &spec.partitioner);
+        self.partition_by(partitioner, key, partitions)
+    }
+
+    fn partition_by(
+        &self,
+        partitioner: Option<&Partitioner>,
+        key: &K,
+        partitions: i32,
+    ) -> Result<i32, TaskError> {
+        let partitioner = partitioner.unwrap_or(&Partitioner::Murmur2);
+        Ok(partitioner.partition(&self.partition_key(key)?, partitions))
     }
 
     fn partition_key(&self, key: &K) -> Result<bytes::Bytes, TaskError> {
@@ -194,7 +215,7 @@ impl<K: Data, V: Data> WindowStore<K, V> {
         self.0.name()
     }
 
-    /// The partition of this key with Java's partitioner.
+    /// See [`Store::partition_of`].
     ///
     /// # Errors
     /// The key cannot be written.
@@ -202,8 +223,10 @@ impl<K: Data, V: Data> WindowStore<K, V> {
         self.0.partition_of(key, partitions)
     }
 
-    /// The partition of this key with the partitioner of the store's input.
-    #[doc(hidden)]
+    /// See [`Store::partition_in`].
+    ///
+    /// # Errors
+    /// The key cannot be written.
     pub fn partition_in(&self, plan: &Plan, key: &K, partitions: i32) -> Result<i32, TaskError> {
         self.0.partition_in(plan, key, partitions)
     }

@@ -48,6 +48,10 @@ fn repartitions_and_queries_follow_the_partitioner_of_a_joined_source() {
             driver.get(store.as_ref().unwrap(), &id.to_string()),
             Ok(Some(id))
         );
+        assert_eq!(
+            store.as_ref().unwrap().partition_of(&id.to_string(), 4),
+            Ok(Partitioner::Crc32.partition(id.to_string().as_bytes(), 4))
+        );
     }
     for (topic, partitioner) in [
         ("rows", Partitioner::Crc32),
