@@ -1,7 +1,7 @@
 //! The simulator: runs a cluster and clients with faults, and checks the results.
 //!
 //! **The API of this crate** is [`check`], [`find`], the module [`rig`], [`SimEnv`] and [`NodeId`]. Later releases keep it.
-//! The other modules serve the command `ottla sim`. They keep their paths, but their types can gain fields and variants.
+//! The other modules serve the command `ottla sim` and the other simulators of Ottla, and can change.
 //!
 //! The crate `world` has the simulated environment. It knows only the traits of `env`, and is
 //! re-exported here.
@@ -12,20 +12,20 @@
 //! | [`faults`] | the faults |
 //! | [`workloads`] | the clients: producers, consumers, groups, admins, and invalid requests |
 //! | [`oracles`] | the checks, with a file for each family of invariants |
-//! | [`watch`] | reads the messages between nodes and their files, for the checks |
+//! | `watch` | reads the messages between nodes and their files, for the checks |
 //! | [`damage`] | which files were damaged, and what the checks allow because of that |
 //! | [`history`] | the state of all checks |
-//! | [`cluster`], [`run`] | the settings of the nodes; runs a scenario |
+//! | `cluster`, [`run`] | the settings of the nodes; runs a scenario |
 //! | `validate` | refuses a scenario file with a mistake |
-//! | [`campaign`], [`range`], [`cli`] | runs many seeds; the command `run`; the command line |
-//! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
+//! | [`campaign`], `range`, [`cli`] | runs many seeds; the command `run`; the command line |
+//! | `gate`, [`known`] | the seeds that each change must pass, and known bugs |
 //! | [`rig`] | tests your own application beside real brokers, with the same faults and checks |
 //! | `bench` | micro-benchmarks of the broker and the simulator |
-//! | [`failure`], [`junit`] | the description and the files of a failure; a report for CI services |
-//! | [`shrink`] | removes what a failure does not need |
-//! | [`recording`], [`view`] | writes down a run; shows it as a page or as text |
-//! | [`flight`] | replays the flight recording of a real node |
-//! | [`coverage`], [`hunt`] | what runs have reached; looks for new failures with its help |
+//! | [`failure`], `junit` | the description and the files of a failure; a report for CI services |
+//! | `shrink` | removes what a failure does not need |
+//! | [`recording`], `view` | writes down a run; shows it as a page or as text |
+//! | `flight` | replays the flight recording of a real node |
+//! | [`coverage`], `hunt` | what runs have reached; looks for new failures with its help |
 //! | [`planted`], [`scoreboard`] | planted bugs, and which of them are found |
 #![warn(missing_docs)]
 #![allow(
@@ -43,8 +43,7 @@ mod bench;
 pub mod campaign;
 #[doc(hidden)]
 pub mod cli;
-#[doc(hidden)]
-pub mod cluster;
+mod cluster;
 #[doc(hidden)]
 pub mod coverage;
 #[doc(hidden)]
@@ -53,16 +52,12 @@ pub mod damage;
 pub mod failure;
 #[doc(hidden)]
 pub mod faults;
-#[doc(hidden)]
-pub mod flight;
-#[doc(hidden)]
-pub mod gate;
+mod flight;
+mod gate;
 #[doc(hidden)]
 pub mod history;
-#[doc(hidden)]
-pub mod hunt;
-#[doc(hidden)]
-pub mod junit;
+mod hunt;
+mod junit;
 #[doc(hidden)]
 pub mod known;
 #[doc(hidden)]
@@ -74,8 +69,7 @@ pub mod payload;
 pub mod planted;
 mod program;
 mod progress;
-#[doc(hidden)]
-pub mod range;
+mod range;
 #[doc(hidden)]
 pub mod recording;
 pub mod rig;
@@ -85,25 +79,19 @@ pub mod run;
 pub mod scenario;
 #[doc(hidden)]
 pub mod scoreboard;
-#[doc(hidden)]
-pub mod shrink;
-#[doc(hidden)]
-pub mod sometimes;
+mod shrink;
+mod sometimes;
 mod stop;
 #[doc(hidden)]
 pub mod swarm;
 mod validate;
-#[doc(hidden)]
-pub mod view;
-#[doc(hidden)]
-pub mod watch;
+mod view;
+mod watch;
 #[doc(hidden)]
 pub mod workloads;
 
 #[doc(hidden)]
-pub use campaign::{Campaign, Report, run, run_with};
+pub use campaign::run;
 pub use rig::{check, find};
-#[doc(hidden)]
-pub use run::{Outcome, RunFailure};
 #[doc(hidden)]
 pub use scenario::Scenario;

@@ -42,7 +42,6 @@ pub mod group;
 pub mod ids;
 pub mod input;
 pub mod internal_topics;
-#[doc(hidden)]
 pub mod link;
 pub mod output;
 pub mod owner;

@@ -33,12 +33,10 @@ mod admission;
 mod cluster;
 mod coordinators;
 mod guard;
-#[doc(hidden)]
 pub mod links;
 pub mod monitor;
 mod share;
 
-#[doc(hidden)]
 pub use cluster::log_dirs::roster::further_log_dirs;
 pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
 pub use guard::{ListenerSecurity, SaslConfig, SecurityConfig};

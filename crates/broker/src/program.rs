@@ -19,10 +19,9 @@ pub struct Process {
     pub log_levels: Option<Arc<dyn LogLevels>>,
     /// Without it, topics with `ottla.schema.validation` accept no records on this node. With it, the cluster guards `_schemas`.
     pub schemas: Option<Arc<dyn SchemaValidator>>,
-    #[doc(hidden)]
+    /// Without it, the node cannot read a key store or a trust store again.
     pub reload_store: Option<ReloadStore>,
     /// Without it, the node cannot be in a cluster that has links.
-    #[doc(hidden)]
     pub links: Option<Arc<dyn crate::links::LinkRunner>>,
 }
 

@@ -27,7 +27,6 @@ mod json_schema;
 mod protobuf;
 
 use connect_data::{Converter, Part, Plugin};
-#[doc(hidden)]
 pub use file::FileSchema;
 
 /// `AvroConverter`. Its tasks need a tokio runtime, as those of the other converters do.

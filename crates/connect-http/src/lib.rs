@@ -64,7 +64,6 @@ pub struct Task {
     pub lag_ms: Option<u64>,
     pub gauges: BTreeMap<String, i64>,
     /// What keeps a task that runs from doing its work. Stalls come first.
-    #[doc(hidden)]
     pub troubles: Vec<Trouble>,
 }
 

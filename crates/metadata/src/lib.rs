@@ -21,12 +21,10 @@
 pub mod broker;
 pub mod bucket;
 pub mod configs;
-#[doc(hidden)]
 pub mod custody;
 pub mod features;
 pub mod findings;
 pub mod floors;
-#[doc(hidden)]
 pub mod links;
 pub mod names;
 pub mod topic;

@@ -99,10 +99,8 @@ pub struct PartitionRegistration {
     /// What the bucket has of a tiered partition. It changes without a new partition epoch.
     pub head: Option<Arc<Head>>,
     /// Set if a link copies this partition, or has done so. It changes without a new partition epoch.
-    #[doc(hidden)]
     pub linked: Option<Arc<Linked>>,
     /// Whether its topic has a value of [`crate::links::SEALED_BY`].
-    #[doc(hidden)]
     pub is_sealed: bool,
 }
 
@@ -157,7 +155,6 @@ impl PartitionRegistration {
     }
 
     /// Its link, as long as only that appends to it.
-    #[doc(hidden)]
     #[must_use]
     pub fn copy(&self) -> Option<&Linked> {
         (self.linked.as_deref()).filter(|it| !it.topic.phase.is_switched())

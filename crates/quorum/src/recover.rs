@@ -34,7 +34,6 @@ const SOURCE_END: &str = "source.end";
 pub(crate) const OPEN_FILES_MAX: usize = 64;
 
 /// What an operator knows of the other nodes.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct RecoveryRequest {
     /// The first log directories of the other survivors, or copies with their `meta.properties` and
@@ -49,7 +48,6 @@ pub struct RecoveryRequest {
 }
 
 /// What the best survivor knows. Later changes of topics, settings, leaders and ISRs are lost.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumRecovery {
     pub node: BrokerId,

@@ -17,7 +17,6 @@ const GRACE_MAX: Duration = Duration::from_secs(5);
 /// A process that swaps stops again and again. But no timer may be put off for ever.
 const GRACES_MAX: u8 = 3;
 
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Grace {
     awake_at: Mono,

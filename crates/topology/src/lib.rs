@@ -2,7 +2,7 @@
 //!
 //! A [`Topology`] describes the operators, and [`Topology::build`] checks it and returns a
 //! [`Plan`]. [`TestDriver`] runs a plan without a broker. The crate `ottla-streams` runs it against
-//! brokers, through [`runtime`]. This crate does no I/O.
+//! brokers, through the module `runtime`. This crate does no I/O.
 //!
 //! ```
 //! use ottla_topology::{Long, TestDriver, Topology, TypedTopic, Utf8};
@@ -71,17 +71,16 @@ pub use state::handles::{AnyStore, Store, WindowStore};
 pub use state::scan::Scan;
 pub use task::TaskOptions;
 
-/// What a program needs to run a [`Plan`]: its topics, its stores and its tasks.
+/// What the crates `streams-runtime` and `streams-sim` need to run a [`Plan`]: its topics, its stores and its tasks.
+#[doc(hidden)]
 pub mod runtime {
     pub use crate::graph::plan::{CopartitionGroup, InternalTopic, Subtopology};
-    #[doc(hidden)]
     pub use crate::graph::{flow::Feed, promised::Promised};
     pub use crate::state::spec::StoreSpec;
     pub use crate::state::{Change, MemoryState, State, StateError, StoreId};
     pub use crate::task::commit::Commit;
     pub use crate::task::entries::InputOffset;
     pub use crate::task::work::Output;
-    #[doc(hidden)]
     pub use crate::task::{
         LateRecord,
         input::Promise,

@@ -115,7 +115,7 @@ pub(crate) fn run(args: &Screens) -> Result<String, SimError> {
 }
 
 /// The failure of a scenario that passes without the bug.
-fn failure(bug: &str, scenario: &Scenario) -> Option<crate::RunFailure> {
+fn failure(bug: &str, scenario: &Scenario) -> Option<crate::run::RunFailure> {
     let run = |bugs: &[&str]| {
         activate(bugs);
         run_scenario(scenario, TraceOptions::default()).0.failure

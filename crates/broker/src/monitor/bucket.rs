@@ -9,7 +9,6 @@ use tier::meter::OPERATIONS;
 use crate::context::Context;
 
 /// Counts are since the start of the node. Uploads are those of the partitions that it leads.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BucketStatus {
     /// `ottla.objects.url`

@@ -111,7 +111,6 @@ pub struct Sample {
     pub client_state: findings::ClientState,
     /// `None` on a node without a bucket.
     pub bucket: Option<findings::BucketStatus>,
-    #[doc(hidden)]
     pub links: Vec<protocol::ottla_describe_links_response::LinkReport>,
     /// Whether all shards, coordinators and the quorum task have answered, and no lag is unknown.
     pub is_complete: bool,

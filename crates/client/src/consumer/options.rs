@@ -48,7 +48,6 @@ pub struct ConsumerOptions {
     /// What to do if the log does not contain a position. Default: start from the end.
     pub reset: Reset,
     /// Whether a property has set `reset`. A stream application has another default.
-    #[doc(hidden)]
     pub has_chosen_reset: bool,
     /// How long a broker waits until it has `fetch_bytes_min`. Default: 500 ms.
     pub fetch_wait: Duration,

@@ -31,7 +31,6 @@ impl Links {
 
 impl TopicImage {
     /// Its partitions, if it is linked.
-    #[doc(hidden)]
     pub fn linked_partitions(&self) -> impl Iterator<Item = (TopicPartition, &Linked)> {
         let partitions = self.partitions.iter();
         partitions.filter_map(|(index, it)| Some((self.id_of(*index), it.linked.as_deref()?)))
@@ -39,13 +38,11 @@ impl TopicImage {
 }
 
 impl Image {
-    #[doc(hidden)]
     #[must_use]
     pub fn links(&self) -> &Links {
         &self.links
     }
 
-    #[doc(hidden)]
     pub fn topics_of_link(
         &self,
         link: Uuid,
@@ -58,14 +55,12 @@ impl Image {
         own.filter_map(|(id, linked)| Some((self.topic_by_id(*id)?, &**linked)))
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn registration(&self, id: TopicPartition) -> Option<&Arc<PartitionRegistration>> {
         self.topic_by_id(id.topic_id)?.partition(id.partition.0)
     }
 
     /// Whether every node knows all records of links.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_link_level(&self) -> bool {
         self.feature_level(crate::features::LINKS_VERSION) >= super::LEVEL
@@ -73,7 +68,6 @@ impl Image {
 
     /// A failover would discard the first commit from this offset on, and all after it. `None` if the partition is
     /// no copy, or has no commits.
-    #[doc(hidden)]
     #[must_use]
     pub fn settled_end(&self, id: TopicPartition) -> Option<NextOffset> {
         let linked = self.registration(id)?.copy()?;
@@ -83,7 +77,6 @@ impl Image {
     }
 
     /// Whether the replicas can cut the log there. They cannot take records out of the bucket.
-    #[doc(hidden)]
     #[must_use]
     pub fn can_discard(&self, id: TopicPartition, from: NextOffset) -> bool {
         let head = self.registration(id).and_then(|it| it.head.as_ref());
@@ -91,7 +84,6 @@ impl Image {
     }
 
     /// The end of a failover's gap, if a group with this offset has read all records before that gap.
-    #[doc(hidden)]
     #[must_use]
     pub fn end_of_gap(&self, topic: &str, partition: i32, offset: Offset) -> Option<Offset> {
         if self.links.topics.is_empty() {
@@ -102,7 +94,6 @@ impl Image {
     }
 
     /// Whether a link of another cluster has taken this group over.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_group_sealed(&self, group: &Str) -> bool {
         let resource = || ConfigResource::new(ResourceType::Group, group.clone());
@@ -111,7 +102,6 @@ impl Image {
     }
 
     /// The entries of [`SEALED_BY`] for a topic.
-    #[doc(hidden)]
     pub fn seals(&self, topic: &Str) -> impl Iterator<Item = &str> {
         let own = self.configs(&ConfigResource::new(ResourceType::Topic, topic.clone()));
         let entries = own.get(SEALED_BY).into_iter().flat_map(|it| it.split(','));
@@ -119,7 +109,6 @@ impl Image {
     }
 
     /// The records of all links. They follow those of the topics.
-    #[doc(hidden)]
     pub fn link_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let links = self
             .links

@@ -107,7 +107,6 @@ pub(super) fn version(text: &str) -> Result<Version, Problem> {
 ///
 /// # Errors
 /// This registry cannot have a subject with this name.
-#[doc(hidden)]
 pub fn check_subject(name: &str) -> Result<(), String> {
     subject_name(name).map(drop).map_err(|it| it.message)
 }

@@ -71,7 +71,6 @@ fn settings(body: &Map<String, Value>) -> Result<Config, Problem> {
 ///
 /// # Errors
 /// This registry lacks the setting or its value.
-#[doc(hidden)]
 pub fn check_setting(name: &str, value: &Value) -> Result<(), String> {
     let body = Map::from_iter([(name.to_owned(), value.clone())]);
     settings(&body).map(drop).map_err(|it| it.message)

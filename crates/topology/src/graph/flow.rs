@@ -85,7 +85,6 @@ pub(crate) struct Timeline {
 
 impl Subtopology {
     /// The inputs whose records reach an operator that depends on time or order.
-    #[doc(hidden)]
     pub fn timed_inputs(&self) -> impl Iterator<Item = (usize, &str)> {
         (self.inputs().enumerate()).filter(|(input, _)| self.timeline.lane_of[*input].is_some())
     }

@@ -25,10 +25,8 @@ pub struct StoreSpec {
     /// The subtopology that writes the store. `None` for a global store.
     pub subtopology: Option<usize>,
     /// How the keys are expected to be spread over the partitions.
-    #[doc(hidden)]
     pub partitioner: Partitioner,
     /// Whether the application has chosen the partitions itself, so that no key is elsewhere.
-    #[doc(hidden)]
     pub is_placed: bool,
     pub(crate) layout: Layout,
     /// The time by which the entries expire is this slot plus this number.

@@ -136,7 +136,6 @@ impl Task {
     }
 
     /// The time that a record has in the order of the inputs, unless the record is bad.
-    #[doc(hidden)]
     pub fn time_of(&mut self, state: &dyn State, record: &ConsumerRecord) -> Option<TimestampMs> {
         let plan = self.plan.clone();
         let input = self.partitions.iter().position(|it| *it == record.at)?;
