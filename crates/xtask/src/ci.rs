@@ -113,6 +113,10 @@ fn all(root: &Path, steps: &mut Steps) -> Result<()> {
         words(root, "build --quiet --release --example orders")?;
         command(root, "bash", &["tests/run.sh"])
     })?;
+    steps.run("package", || {
+        crate::offered::package(root, &["--allow-dirty"])
+    })?;
+    steps.run("semver", || crate::offered::semver(root))?;
     steps.run("models", || simulator::models(root))?;
     steps.run("simulator", || simulate("gate --threads 2"))?;
     steps.run("planted tests", || Planted::write(root)?.test(&[]))?;

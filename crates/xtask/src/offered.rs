@@ -1,18 +1,30 @@
 //! Checks the crates that are offered to users: that they can be packaged, and that their API is kept.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 
-use crate::{as_from_a_shell, cargo, simulator, workspaces};
+use crate::{as_from_a_shell, cargo, command, simulator, workspaces};
 
 /// The last released commit.
-const RELEASED: &str = "9d595287";
+const RELEASED: &str = "86663287";
 
 /// The crates that the guides offer, and those whose items they re-export as their own.
 const API: &str = "client env env-tokio pki streams streams-runtime topology streams-sim sim loopback \
     registry-http registry schema connect-server connect connect-data connect-kit";
+
+/// The items of the released commit that the comparison leaves out, each with its file.
+const LEFT_OUT: &[(&str, &str)] = &[
+    // No guide offers it.
+    ("crates/topology/src/lib.rs", "pub mod runtime {"),
+    // It is a re-export from `client`, and the tool cannot follow one into another crate.
+    (
+        "crates/topology/src/lib.rs",
+        "pub use partitioner::Partitioner;",
+    ),
+];
 
 /// Packages each crate that may be published, and builds it from its archive. Publishes nothing.
 pub(crate) fn package(root: &Path, options: &[&str]) -> Result<()> {
@@ -57,13 +69,8 @@ pub(crate) fn semver(root: &Path) -> Result<()> {
     let shared = simulator::target(root).join("semver-checks/build");
     check.env("CARGO_BUILD_BUILD_DIR", shared);
     // Without the type, the version 0.1.0 would allow any change.
-    check.args([
-        "--baseline-rev",
-        RELEASED,
-        "--release-type",
-        "minor",
-        "--default-features",
-    ]);
+    check.args(["--release-type", "minor", "--default-features"]);
+    check.arg("--baseline-root").arg(export_released(root)?);
     for name in API.split(' ') {
         check.args(["-p", &format!("ottla-{name}")]);
     }
@@ -72,4 +79,21 @@ pub(crate) fn semver(root: &Path) -> Result<()> {
         "a program that was written for {RELEASED} can break"
     );
     Ok(())
+}
+
+/// Writes the sources of the released commit, with the items of [`LEFT_OUT`] hidden. Returns their folder.
+fn export_released(root: &Path) -> Result<PathBuf> {
+    let dir = simulator::target(root).join("semver-checks").join(RELEASED);
+    fs::create_dir_all(&dir)?;
+    let archive = dir.with_extension("tar");
+    let archive = archive.to_string_lossy();
+    command(root, "git", &["archive", "--output", &archive, RELEASED])?;
+    command(&dir, "tar", &["-xf", &archive])?;
+    for (file, item) in LEFT_OUT {
+        let path = dir.join(file);
+        let text = fs::read_to_string(&path)?;
+        ensure!(text.contains(item), "{file} of {RELEASED} lacks `{item}`");
+        fs::write(&path, text.replace(item, &format!("#[doc(hidden)] {item}")))?;
+    }
+    Ok(dir)
 }
