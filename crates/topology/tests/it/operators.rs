@@ -48,6 +48,10 @@ fn repartitions_and_queries_follow_the_partitioner_of_a_joined_source() {
             driver.get(store.as_ref().unwrap(), &id.to_string()),
             Ok(Some(id))
         );
+        assert_eq!(
+            store.as_ref().unwrap().partition_of(&id.to_string(), 4),
+            Ok(Partitioner::Crc32.partition(id.to_string().as_bytes(), 4))
+        );
     }
     for (topic, partitioner) in [
         ("rows", Partitioner::Crc32),
@@ -154,7 +158,7 @@ fn a_cache_passes_on_the_last_value_with_the_first_old_one() {
         records
             .iter()
             .for_each(|(key, value)| task.push(0, record("in", *value, key, 0)));
-        task.step(&state, NOW, 9).unwrap();
+        task.step(&state, NOW, 9, None).unwrap();
         task.flush_caches(&state).unwrap();
         state.apply(task.take_commit(&state).unwrap().changes);
         task.outputs()
