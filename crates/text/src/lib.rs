@@ -1,4 +1,4 @@
-//! Reads text as people save it: in UTF-8 or UTF-16, with or without a byte order mark, and with the line ends of any
+//! Reads text as people save it: in UTF-8, or in UTF-16 behind a byte order mark, and with the line ends of any
 //! system. The result is UTF-8 in which each line ends with `\n`.
 //!
 //! ```
@@ -14,14 +14,13 @@
 #![warn(missing_docs)]
 
 pub mod calendar;
-mod encoding;
 pub mod escape;
 pub mod pattern;
 pub mod prometheus;
 pub mod properties;
 mod stream;
 
-use encoding::Encoding;
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 pub use stream::{Finding, Reader};
 
 /// Why a text cannot be read. The first line has the number 1.
@@ -34,8 +33,10 @@ pub enum Error {
     /// The text starts as UTF-16, but is damaged or cut short.
     #[error("line {0} is not valid UTF-16: save the file as UTF-8")]
     NotUtf16(usize),
-    /// The bytes are binary data, or UTF-32.
-    #[error("line {0} has a zero byte, so this is not text in UTF-8 or UTF-16")]
+    /// The bytes are binary data, UTF-32, or UTF-16 without a byte order mark.
+    #[error(
+        "line {0} has a zero byte, as UTF-16 without a byte order mark has: save the file as UTF-8"
+    )]
     NotText(usize),
     /// A property has an invalid `\u` escape.
     #[error("line {0}: \\u needs four hexadecimal digits; write \\\\ for a backslash")]
@@ -47,14 +48,14 @@ pub enum Error {
 /// # Errors
 /// The bytes are not text in UTF-8 or UTF-16.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
-    let (encoding, body) = Encoding::of_file(bytes);
-    let mut text = String::new();
-    let decoded = encoding.decode(body, &mut text);
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let (text, is_valid) = convert(&mut decoder, &bytes[mark_bytes..], true);
     let text = finish(text)?;
-    match encoding {
-        _ if decoded == body.len() => Ok(text),
-        Encoding::Utf8 => Err(Error::NotUtf8(last_line(&text))),
-        Encoding::Utf16 { .. } => Err(Error::NotUtf16(last_line(&text))),
+    match is_valid {
+        true => Ok(text),
+        false if encoding == UTF_8 => Err(Error::NotUtf8(last_line(&text))),
+        false => Err(Error::NotUtf16(last_line(&text))),
     }
 }
 
@@ -64,8 +65,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, Error> {
 /// # Errors
 /// The bytes are not text.
 pub fn decode_properties(bytes: &[u8]) -> Result<String, Error> {
-    let (Encoding::Utf8, body) = Encoding::of_file(bytes) else {
-        return decode(bytes);
+    let body = match Encoding::for_bom(bytes) {
+        Some((encoding, _)) if encoding != UTF_8 => return decode(bytes),
+        Some((_, mark_bytes)) => &bytes[mark_bytes..],
+        None => bytes,
     };
     let mut text = String::with_capacity(body.len());
     for line in body.split_inclusive(|byte| matches!(byte, b'\r' | b'\n')) {
@@ -75,6 +78,15 @@ pub fn decode_properties(bytes: &[u8]) -> Result<String, Error> {
         }
     }
     finish(text)
+}
+
+/// The characters before the first invalid one, and whether all were valid.
+fn convert(decoder: &mut Decoder, bytes: &[u8], is_last: bool) -> (String, bool) {
+    let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = "\0".repeat(room.expect("the bytes fit into memory"));
+    let (result, _, written) = decoder.decode_to_str_without_replacement(bytes, &mut text, is_last);
+    text.truncate(written);
+    (text, result == DecoderResult::InputEmpty)
 }
 
 /// Ends each line with `\n`, and refuses binary data.
@@ -96,17 +108,15 @@ fn last_line(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    /// The text in each encoding, with and without a byte order mark.
-    fn encoded(text: &str) -> Vec<Vec<u8>> {
-        let forms = |text: String| {
-            let units = || text.encode_utf16();
-            [
-                units().flat_map(u16::to_le_bytes).collect(),
-                units().flat_map(u16::to_be_bytes).collect(),
-                text.clone().into_bytes(),
-            ]
-        };
-        [forms(text.to_owned()), forms(format!("\u{feff}{text}"))].concat()
+    /// The text in UTF-8, and in each encoding with a byte order mark.
+    fn encoded(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
+        [
+            text.into(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            marked.into(),
+        ]
     }
 
     #[test]
@@ -139,6 +149,7 @@ mod tests {
             (b"\xff\xfea\0\n\0b".as_slice(), Error::NotUtf16(2)),
             (b"\xfe\xff\0a\xd8\x3e\0b", Error::NotUtf16(1)),
             (b"\xff\xfe\0\0a\0\0\0", Error::NotText(1)),
+            (b"a\0=\0\xe4\0", Error::NotText(1)),
             (b"ab\ncd\n\0", Error::NotText(3)),
         ] {
             assert_eq!(decode(bytes), Err(error.clone()));

@@ -23,6 +23,7 @@ const PURE: &[&str] = &[
     "base64",
     "bytes",
     "crc-fast",
+    "encoding_rs",
     "flate2",
     "hmac",
     "jsonschema",

@@ -458,7 +458,7 @@ fn note_finding(finding: Finding) {
         Finding::Utf16 => tell!("note: the input is UTF-16, and is written as UTF-8; {RAW}"),
         Finding::LineEnd => tell!("note: the \\r at the end of lines is left out; {RAW}"),
         Finding::OtherEncoding => tell!(
-            "note: the input is not UTF-8, and keeps its encoding; `iconv -f ENCODING -t UTF-8` converts it"
+            "note: lines that are not UTF-8 keep their encoding and their \\r; `iconv -f ENCODING -t UTF-8` converts them"
         ),
     }
 }

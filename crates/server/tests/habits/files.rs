@@ -83,7 +83,7 @@ fn raw_and_binary_records_stay_untouched() {
             b"\x21aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\r\n",
             &("61".repeat(32) + "0d"),
         ),
-        (&[], b"\xff\xfe\0\r\x01\r\n", "fffe000d010d"),
+        (&[], b"\xff\xfd\0\r\x01\r\n", "fffd000d010d"),
     ] {
         let produced = node.ask_with(&[&["produce", "payments"], options].concat(), input);
         assert_eq!((produced.code, &*produced.stderr), (0, ""));
