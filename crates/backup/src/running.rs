@@ -17,12 +17,13 @@ use std::time::Duration;
 
 use admin::output::tell;
 use anyhow::Result;
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use env::{Either, race};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::key::random;
-use super::manifest::{hex, is_hex};
+use super::manifest::is_hex;
 use super::store::{Store, is_missing};
 
 const MARKERS: &str = "running";

@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use admin::exit::Failure;
+use base16ct::lower::encode_string as hex;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
@@ -173,8 +174,4 @@ fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     (SystemRandom::new().fill(&mut bytes)).expect("the operating system has random numbers");
     bytes
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|it| format!("{it:02x}")).collect()
 }

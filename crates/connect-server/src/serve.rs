@@ -187,7 +187,8 @@ async fn store(
     let request = json!({"name": name, "config": file.config, "initial_state": file.initial_state});
     let mut response = send("POST", "/connectors", request).await;
     if response.status == 409 {
-        let escaped: String = name.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let escaped =
+            percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
         response = send(
             "PUT",
             &format!("/connectors/{escaped}/config"),

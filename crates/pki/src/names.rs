@@ -62,13 +62,8 @@ fn attribute(pair: AnyRef<'_>) -> Option<String> {
     Some(match (keyword, str::from_utf8(value.value())) {
         (Some(keyword), Ok(text)) if is_text => format!("{keyword}={}", escape(text)),
         _ => {
-            let hex: Vec<_> = value
-                .to_der()
-                .ok()?
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect();
-            format!("{}=#{}", keyword.unwrap_or(&kind), hex.concat())
+            let hex = base16ct::lower::encode_string(&value.to_der().ok()?);
+            format!("{}=#{hex}", keyword.unwrap_or(&kind))
         }
     })
 }

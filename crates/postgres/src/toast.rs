@@ -53,7 +53,7 @@ fn of_text(schema: &Schema, text: &Str) -> Option<Value> {
 fn uuid(bytes: &[u8]) -> String {
     let mut hash = Md5::digest(bytes);
     (hash[6], hash[8]) = (hash[6] & 0x0f | 0x30, hash[8] & 0x3f | 0x80);
-    let mut text = String::from_iter(hash.iter().map(|it| format!("{it:02x}")));
+    let mut text = base16ct::lower::encode_string(&hash);
     for position in [20, 16, 12, 8] {
         text.insert(position, '-');
     }

@@ -3,6 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64::Engine;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -108,7 +112,9 @@ pub struct TopicPartition {
     pub partition: PartitionIndex,
 }
 
-const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// As in Java, the four spare bits of the last character can have any value.
+const BASE64_URL: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 impl Uuid {
     /// All zeros: no id.
@@ -132,19 +138,9 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [0u8; 22];
-        let bits = u128::from_be_bytes(self.0);
-        for (i, slot) in text.iter_mut().enumerate() {
-            // 128 bits are 21 groups of 6 bits and a last group of 2, padded with zeros.
-            let shift = 122 - 6 * i as i32;
-            let six = if shift >= 0 {
-                bits >> shift
-            } else {
-                bits << -shift
-            };
-            *slot = BASE64_URL[(six & 63) as usize];
-        }
-        f.write_str(std::str::from_utf8(&text).expect("the base64 alphabet is ASCII"))
+        let mut text = [0; 22];
+        (BASE64_URL.encode_slice(self.0, &mut text)).expect("16 bytes take 22 characters");
+        f.write_str(str::from_utf8(&text).expect("the base64 alphabet is ASCII"))
     }
 }
 
@@ -169,20 +165,11 @@ impl FromStr for Uuid {
     type Err = UuidError;
 
     fn from_str(text: &str) -> Result<Uuid, UuidError> {
-        let text = text.trim_end_matches('=').as_bytes();
-        if text.len() != 22 {
-            return Err(UuidError);
-        }
-        let mut bits: u128 = 0;
-        for (i, byte) in text.iter().enumerate() {
-            let six = BASE64_URL.iter().position(|b| b == byte).ok_or(UuidError)? as u128;
-            if i < 21 {
-                bits = (bits << 6) | six;
-            } else {
-                bits = (bits << 2) | (six >> 4);
-            }
-        }
-        Ok(Uuid(bits.to_be_bytes()))
+        let bytes = BASE64_URL.decode(text.trim_end_matches('=')).ok();
+        bytes
+            .and_then(|it| it.try_into().ok())
+            .map(Uuid)
+            .ok_or(UuidError)
     }
 }
 

@@ -20,6 +20,7 @@ use crate::workspaces::{self, Dependency, Metadata, Package, WORKSPACES};
 /// External packages that pure crates can use: data types, codecs and hashes.
 const PURE: &[&str] = &[
     "apache-avro",
+    "base16ct",
     "base64",
     "bytes",
     "crc-fast",
@@ -48,6 +49,7 @@ const PURE: &[&str] = &[
     "serde_path_to_error",
     "sha1",
     "sha2",
+    "siphasher",
     "snap",
     "subtle",
     "strsim",

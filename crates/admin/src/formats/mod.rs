@@ -273,21 +273,8 @@ fn flush(literal: &mut Vec<u8>, pieces: &mut Vec<Piece>) {
     }
 }
 
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 pub(crate) fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
-    let bad = || "is not hexadecimal".to_owned();
-    if !text.len().is_multiple_of(2) {
-        return Err(bad());
-    }
-    let digit = |byte: u8| (byte as char).to_digit(16).ok_or_else(bad);
-    text.as_chunks::<2>()
-        .0
-        .iter()
-        .map(|&[high, low]| Ok((digit(high)? * 16 + digit(low)?) as u8))
-        .collect()
+    base16ct::mixed::decode_vec(text).map_err(|_| "is not hexadecimal".to_owned())
 }
 
 pub fn to_base64(bytes: &[u8]) -> String {
@@ -360,7 +347,10 @@ mod tests {
     #[test]
     fn hexadecimal_and_base64_round_trip() {
         let bytes: Vec<u8> = (0..=255).collect();
-        assert_eq!(from_hex(to_hex(&bytes).as_bytes()), Ok(bytes.clone()));
+        assert_eq!(
+            from_hex(base16ct::lower::encode_string(&bytes).as_bytes()),
+            Ok(bytes.clone())
+        );
         assert_eq!(from_base64(to_base64(&bytes).as_bytes()), Ok(bytes));
         assert!(from_hex(b"0").is_err() && from_hex(b"0g").is_err() && from_base64(b"?").is_err());
     }

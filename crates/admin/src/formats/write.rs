@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use client::ConsumerRecord;
 use jiff::Timestamp;
 
-use super::{Coding, Digits, Piece, TimeForm, to_base64, to_hex};
+use super::{Coding, Digits, Piece, TimeForm, to_base64};
 use crate::output::Time;
 
 pub fn write(out: &mut impl Write, pieces: &[Piece], record: &ConsumerRecord) -> io::Result<()> {
@@ -61,7 +61,9 @@ fn bytes(out: &mut impl Write, bytes: Option<&[u8]>, coding: Coding) -> io::Resu
         (None, Coding::Json) => out.write_all(b"null"),
         (None, _) => Ok(()),
         (Some(bytes), Coding::Raw) => out.write_all(bytes),
-        (Some(bytes), Coding::Hex) => out.write_all(to_hex(bytes).as_bytes()),
+        (Some(bytes), Coding::Hex) => {
+            out.write_all(base16ct::lower::encode_string(bytes).as_bytes())
+        }
         (Some(bytes), Coding::Base64) => out.write_all(to_base64(bytes).as_bytes()),
         (Some(bytes), Coding::Json) => {
             Ok(serde_json::to_writer(out, &String::from_utf8_lossy(bytes))?)

@@ -18,6 +18,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use metadata::configs::validate::base_name;
 use metadata::configs::{self, Scope};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{cluster, host};
 
@@ -174,8 +175,7 @@ fn finish(child: Result<Child>) -> Result<Vec<u8>> {
 }
 
 fn metrics(address: &str, token: Option<&String>, connect: &Connect) -> Result<Vec<u8>> {
-    let escape = |it: &String| String::from_iter(it.bytes().map(|it| format!("%{it:02x}")));
-    let login = token.map(|it| format!("ottla:{}@", escape(it)));
+    let login = token.map(|it| format!("ottla:{}@", utf8_percent_encode(it, NON_ALPHANUMERIC)));
     let url = format!("http://{}{address}/metrics", login.unwrap_or_default());
     pki::web::get(&url, connect.timeout, 256 << 20)
 }

@@ -316,6 +316,7 @@ impl Query<'_> {
     }
 }
 
+/// `percent_encoding` passes on an invalid escape such as `%zz`, which this API refuses.
 fn unescape(segment: &str) -> Option<String> {
     let mut parts = segment.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();

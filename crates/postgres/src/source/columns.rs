@@ -160,7 +160,7 @@ impl Mask {
                     text.as_bytes().to_vec()
                 };
                 let hash = digest(&[salt.as_bytes(), &bytes].concat());
-                let mut hash = String::from_iter(hash.iter().map(|it| format!("{it:02x}")));
+                let mut hash = base16ct::lower::encode_string(&hash);
                 hash.truncate(length_max);
                 hash.into()
             }

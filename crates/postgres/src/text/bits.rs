@@ -1,22 +1,12 @@
 //! Bytes and bit strings.
 
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
-
 /// Parses `\x00ff`.
 pub(crate) fn parse_bytes(text: &str) -> Option<Vec<u8>> {
-    let digit = |it: u8| char::from(it).to_digit(16);
-    let (pairs, _) = text.strip_prefix("\\x")?.as_bytes().as_chunks();
-    pairs
-        .iter()
-        .map(|[high, low]| Some((digit(*high)? << 4 | digit(*low)?) as u8))
-        .collect()
+    base16ct::mixed::decode_vec(text.strip_prefix("\\x")?).ok()
 }
 
 pub(crate) fn write_bytes(bytes: &[u8], out: &mut String) {
-    out.push_str("\\x");
-    for byte in bytes {
-        out.extend([byte >> 4, byte & 15].map(|it| char::from(DIGITS[usize::from(it)])));
-    }
+    out.extend(["\\x", &base16ct::lower::encode_string(bytes)]);
 }
 
 /// Turns `0101` into a little-endian number without leading zeros, as Debezium does.
