@@ -1,40 +1,29 @@
 //! Parses durations and times.
 
 use jiff::civil::{Date, DateTime};
+use jiff::fmt::friendly::SpanParser;
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp};
+use jiff::{SignedDuration, SpanRelativeTo, Timestamp};
 
 /// Parses `10s`, `1h30m`, `500ms`, `2d` or `1w` to milliseconds. A number without a unit is seconds.
 pub fn duration_ms(text: &str) -> Result<i64, String> {
     let bad = || format!("`{text}` is not a duration: write 500ms, 10s, 5m, 1h30m, 2d or 1w");
-    let mut rest = text.trim();
-    if rest.is_empty() {
+    let text = text.trim();
+    // jiff also reads signs, fractions, `01:30:00` and `1h ago`.
+    if !text.bytes().all(|it| it.is_ascii_alphanumeric()) {
         return Err(bad());
     }
-    let mut total: i64 = 0;
-    while !rest.is_empty() {
-        let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let number: i64 = rest[..digits].parse().map_err(|_| bad())?;
-        rest = &rest[digits..];
-        let letters = rest.len()
-            - rest
-                .trim_start_matches(|c: char| c.is_ascii_alphabetic())
-                .len();
-        let unit = match &rest[..letters] {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            "w" => 7 * 86_400_000,
-            "" if digits == text.trim().len() => 1_000,
-            _ => return Err(bad()),
-        };
-        rest = &rest[letters..];
-        let ms = number.checked_mul(unit).ok_or_else(bad)?;
-        total = total.checked_add(ms).ok_or_else(bad)?;
+    if let Ok(seconds) = text.parse::<i64>() {
+        return seconds.checked_mul(1000).ok_or_else(bad);
     }
-    Ok(total)
+    let span = SpanParser::new().parse_span(text);
+    let duration = span.and_then(|it| it.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let whole = duration
+        .ok()
+        .filter(|it| it.subsec_nanos() % 1_000_000 == 0);
+    whole
+        .and_then(|it| it.as_millis().try_into().ok())
+        .ok_or_else(bad)
 }
 
 /// Parses a time to milliseconds since 1970. Times without a zone are UTC.
@@ -96,6 +85,8 @@ mod tests {
             "1h30",
             "-1s",
             "1.5s",
+            "5us",
+            "1y",
             "99999999999999999999s",
             "9999999999999999w",
         ] {

@@ -129,20 +129,10 @@ fn record_count(text: &str) -> Result<u32, &'static str> {
 
 /// Parses `100`, `100B`, `64KiB` or `4GB`.
 pub(super) fn size(text: &str) -> Result<u64, String> {
-    let unit = text.trim_start_matches(|it: char| it.is_ascii_digit());
-    let number = text[..text.len() - unit.len()].parse::<u64>().ok();
-    let factor = match &*unit.to_ascii_lowercase() {
-        "" | "b" => Some(1),
-        "kb" => Some(1_000),
-        "mb" => Some(1_000_000),
-        "gb" => Some(1_000_000_000),
-        "kib" => Some(1 << 10),
-        "mib" => Some(1 << 20),
-        "gib" => Some(1 << 30),
-        _ => None,
-    };
-    let bytes = number.zip(factor).and_then(|(a, b)| a.checked_mul(b));
-    let bytes = bytes.filter(|bytes| *bytes > 0);
+    // `1K` can mean 1000 or 1024, and the library cuts off fractions and saturates.
+    let is_exact = !text.contains('.') && text.ends_with(|it| matches!(it, '0'..='9' | 'b' | 'B'));
+    let bytes = text.parse().ok().map(|it: bytesize::ByteSize| it.0);
+    let bytes = bytes.filter(|it| is_exact && (1..u64::MAX).contains(it));
     bytes.ok_or_else(|| "write a size above zero, such as 100, 64KiB, 256MiB or 4GB".to_owned())
 }
 

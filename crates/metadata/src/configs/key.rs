@@ -324,6 +324,8 @@ fn is_offset_reset(text: &str) -> bool {
 }
 
 /// The length of an ISO 8601 duration such as `P1DT2H3M4.5S`. `None` if the text is not one.
+///
+/// `jiff` also takes `PT1.5H` and `P1W`, which this setting refuses.
 #[must_use]
 pub fn duration_ms(text: &str) -> Option<i64> {
     let mut rest = text.strip_prefix('P')?;
