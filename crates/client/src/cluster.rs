@@ -706,7 +706,7 @@ fn may_repeat(error: &Error, repeat: Repeat) -> bool {
 pub(crate) fn pause_ms(options: &ClientOptions, tries: u32, rng: &mut ChaCha8Rng) -> i64 {
     let base = i64::try_from(options.backoff.as_millis()).unwrap_or(i64::MAX);
     let max = i64::try_from(options.backoff_max.as_millis()).unwrap_or(i64::MAX);
-    let pause = base.saturating_mul(1 << tries.min(20)).min(max).max(1);
+    let pause = types::backoff_ms(base, tries, max).max(1);
     let fifth = pause / 5;
     let jitter = i64::from(rng.next_u32()) % (2 * fifth + 1);
     pause - fifth + jitter

@@ -188,7 +188,7 @@ async fn store(
     let mut response = send("POST", "/connectors", request).await;
     if response.status == 409 {
         let escaped =
-            percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
+            percent_encoding::utf8_percent_encode(name, percent_encoding::NON_ALPHANUMERIC);
         response = send(
             "PUT",
             &format!("/connectors/{escaped}/config"),

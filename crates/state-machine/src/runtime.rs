@@ -33,8 +33,8 @@ use crate::{Decision, StateMachine, Step, Ticket};
 
 /// How long to wait before a core is loaded again.
 pub const REST_MS: i64 = 500;
-/// How often this time is doubled if the log cannot be read. This is about a minute.
-const REST_DOUBLED_MAX: u32 = 7;
+/// The time doubles up to this while the log cannot be read.
+const REST_MS_MAX: i64 = 64_000;
 
 /// The state of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -483,7 +483,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     /// The log cannot be read. Tries again, with longer and longer pauses.
     fn rest(&mut self, now: Now, reason: &str) {
         self.failures += 1;
-        let rest_ms = REST_MS << self.failures.min(REST_DOUBLED_MAX);
+        let rest_ms = types::backoff_ms(REST_MS, self.failures, REST_MS_MAX);
         tracing::error!(event = "coordinator_load_failed",
             name = %self.name, reason, rest_ms, "the log cannot be replayed: trying again later");
         let retry_at = now.mono.after_ms(rest_ms);

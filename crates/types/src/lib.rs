@@ -4,6 +4,7 @@
 //! record. They are different types, because confusing inclusive and exclusive ends loses or
 //! repeats records.
 
+mod backoff;
 pub mod cluster_id;
 pub mod coverage;
 pub mod error_code;
@@ -15,6 +16,7 @@ pub mod offset;
 pub mod shared_map;
 pub mod time;
 
+pub use backoff::backoff_ms;
 pub use cluster_id::ClusterId;
 pub use error_code::ErrorCode;
 pub use hash::fnv1a;

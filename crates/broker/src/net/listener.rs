@@ -145,7 +145,7 @@ async fn is_within_rates<E: Env>(
 struct Failures {
     /// Since the last line in the log.
     count: u64,
-    pause_ms: i64,
+    in_a_row: u32,
     warning: Reminder,
 }
 
@@ -157,12 +157,12 @@ impl Failures {
             let failures = std::mem::take(&mut self.count);
             tracing::warn!(event = "accept_failed", %error, failures, "connections cannot be accepted");
         }
-        self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
-        self.pause_ms
+        self.in_a_row += 1;
+        types::backoff_ms(PAUSE_MS_MIN, self.in_a_row - 1, PAUSE_MS_MAX)
     }
 
     /// A connection was accepted.
     fn end(&mut self) {
-        self.pause_ms = 0;
+        self.in_a_row = 0;
     }
 }

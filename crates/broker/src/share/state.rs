@@ -11,7 +11,7 @@ use protocol::{
 use share::ShareKey;
 use share::coordinator::{Request, Response, ShareCoordinator};
 use state_machine::Kind;
-use types::ErrorCode;
+use types::{ErrorCode, backoff_ms};
 
 use crate::cluster::auto_create;
 use crate::coordinators;
@@ -65,7 +65,7 @@ pub(crate) async fn ask<E: Env, R: StateRequest>(
 ) -> Result<R::Value, ErrorCode> {
     let clock = coordinators.env.clock();
     let deadline = clock.mono().after_ms(RETRY_MS);
-    let mut backoff_ms = BACKOFF_MS_MIN;
+    let mut retries = 0;
     loop {
         rare_pause(&coordinators.env, "share state is late", 50).await;
         match ask_once(coordinators, request.clone()).await {
@@ -85,8 +85,9 @@ pub(crate) async fn ask<E: Env, R: StateRequest>(
         if clock.mono() >= deadline {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
-        pause(&coordinators.env, backoff_ms).await;
-        backoff_ms = (2 * backoff_ms).min(BACKOFF_MS_MAX);
+        let pause_ms = backoff_ms(BACKOFF_MS_MIN, retries, BACKOFF_MS_MAX);
+        pause(&coordinators.env, pause_ms).await;
+        retries += 1;
     }
 }
 

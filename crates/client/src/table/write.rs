@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use env::{Clock, Entropy, Env};
 use rand_core::Rng;
-use types::Mono;
+use types::{Mono, backoff_ms};
 
 use super::{Entry, State, Table, TableError, TableOptions};
 use crate::admin::Resource;
@@ -14,8 +14,8 @@ use crate::{
 };
 
 /// The longest pause after the first failed try. It doubles with each further try.
-const PAUSE_MS: u64 = 40;
-const PAUSE_MS_MAX: u64 = 1000;
+const PAUSE_MS: i64 = 40;
+const PAUSE_MS_MAX: i64 = 1000;
 
 /// The part of a table that one change at a time may use.
 pub(super) struct Writer<E: Env> {
@@ -92,7 +92,7 @@ impl<E: Env, S: State> Table<E, S> {
         let (clock, deadline) = (self.0.env.clock(), self.deadline());
         let writer = self.until(deadline, self.0.writer.lock()).await;
         let mut writer = writer.map_err(TableError::NotDone)?;
-        let mut pause_ms_max = PAUSE_MS;
+        let mut retries = 0;
         loop {
             let error = match self.try_update(&mut writer, &mut decide, deadline).await {
                 Ok((written, result)) => {
@@ -105,13 +105,14 @@ impl<E: Env, S: State> Table<E, S> {
                 Err(error) => return Err(error),
             };
             writer.producer = None;
+            let pause_ms_max = backoff_ms(PAUSE_MS, retries, PAUSE_MS_MAX).cast_unsigned();
             let pause = Duration::from_millis(writer.rng.next_u64() % pause_ms_max);
             let again = clock.mono().after(pause);
             if is_final(&error) || again >= deadline {
                 return Err(TableError::NotDone(error));
             }
             clock.sleep_until(again).await;
-            pause_ms_max = (pause_ms_max * 2).min(PAUSE_MS_MAX);
+            retries += 1;
         }
     }
 

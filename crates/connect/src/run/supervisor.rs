@@ -8,6 +8,7 @@ use std::time::Duration;
 use connect_data::settings::Note;
 use env::{Clock, Either, Either3, Env, Spawner, race, race3, watch};
 use futures_util::FutureExt;
+use types::backoff_ms;
 
 use super::placement::Slots;
 use super::progress::Progress;
@@ -160,12 +161,13 @@ impl<E: Env> Assigned<E> {
             } else {
                 &mut failures
             };
-            let factor = 1 << (*count).min(20);
+            let [first_ms, max_ms] = match is_temporary {
+                true => [RETRY_PAUSE, pause_max],
+                false => [FAILED_PAUSE, FAILED_PAUSE_MAX],
+            }
+            .map(|it| it.as_millis().try_into().unwrap_or(i64::MAX));
+            let pause = Duration::from_millis(backoff_ms(first_ms, *count, max_ms).cast_unsigned());
             *count += 1;
-            let pause = match is_temporary {
-                true => (RETRY_PAUSE * factor).min(pause_max),
-                false => (FAILED_PAUSE * factor).min(FAILED_PAUSE_MAX),
-            };
             match is_temporary {
                 true => tracing::warn!(%task, %error, ?pause, "a task will be restarted"),
                 false => {

@@ -70,9 +70,7 @@ const PAUSE_MS_MAX: i64 = 8_000;
 
 /// The pause after this number of failures.
 pub(crate) fn pause_ms(failures: u32) -> i64 {
-    RETRY_MS
-        .saturating_mul(1 << failures.min(8))
-        .min(PAUSE_MS_MAX)
+    types::backoff_ms(RETRY_MS, failures, PAUSE_MS_MAX)
 }
 
 /// Logs that cannot be opened now. This is logged when it starts, each minute while it lasts, and

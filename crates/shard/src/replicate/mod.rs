@@ -107,7 +107,7 @@ impl Replication {
 /// a follower often hears of the new leader before the leader does.
 pub(crate) fn backoff_ms(failures: u32, image: &Image) -> i64 {
     let longest = image.broker_config().replica_fetch_backoff_ms;
-    (2_i64 << failures.min(20)).min(longest).max(1)
+    types::backoff_ms(2, failures, longest).max(1)
 }
 
 /// Groups neighbouring partitions of the same topic.

@@ -244,7 +244,7 @@ fn leaves_room(since: Option<Mono>, now: Mono) -> bool {
 
 impl Backoff {
     fn fail(&mut self, now: Mono, [first_ms, longest_ms]: [i64; 2]) {
-        self.not_before = now.after_ms((first_ms << self.failures.min(16)).min(longest_ms));
+        self.not_before = now.after_ms(types::backoff_ms(first_ms, self.failures, longest_ms));
         self.failures = self.failures.saturating_add(1);
     }
 }

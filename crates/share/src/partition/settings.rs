@@ -48,8 +48,7 @@ impl Settings {
     /// When a record is available again that comes back from its `count`-th delivery. `None` is at once.
     pub(super) fn backoff_end(&self, now: Mono, count: i16) -> Option<Mono> {
         let doublings = u32::try_from(count).ok()?.checked_sub(1)?;
-        let ms = (self.backoff_ms).saturating_mul(2_i64.saturating_pow(doublings));
-        let ms = ms.min(self.backoff_ms_max);
+        let ms = types::backoff_ms(self.backoff_ms, doublings, self.backoff_ms_max);
         (ms > 0).then(|| now.after_ms(ms))
     }
 }

@@ -277,7 +277,9 @@ impl<E: Env> Instance<E> {
 
     fn retry_later(&mut self, why: String) {
         self.failure = Some(why);
-        self.retry_at = self.now().after_ms(25 << self.failures.min(6));
+        self.retry_at = self
+            .now()
+            .after_ms(types::backoff_ms(25, self.failures, 1600));
         self.failures = self.failures.saturating_add(1);
     }
 

@@ -2,15 +2,15 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, sometimes};
+use types::{ErrorCode, backoff_ms, sometimes};
 
 use crate::coordinator::{TransactionCoordinator, With};
 use crate::draft::Draft;
 use crate::soft::Timer;
 use crate::transaction::Partitions;
 
-/// The pause between attempts doubles up to 2^7 ms. A new leader of the partition does not end it.
-const DOUBLINGS_MAX: u32 = 7;
+/// The pause between attempts doubles up to this. A new leader of the partition does not end it.
+const PAUSE_MS_MAX: i64 = 128;
 /// The log tells of markers that have failed so often, which takes about ten seconds.
 const FAILURES_TO_REPORT: u32 = 84;
 
@@ -67,7 +67,7 @@ impl Ask<TransactionCoordinator> for MarkersWritten {
                 transactional_id = &*draft.id, results = ?self.results,
                 "a transaction cannot end yet: each of its partitions needs a leader and enough replicas in sync");
         }
-        let pause_ms = 1 << ending.failures.min(DOUBLINGS_MAX);
+        let pause_ms = backoff_ms(1, ending.failures, PAUSE_MS_MAX);
         draft.set_timer(Timer::Markers, pause_ms);
     }
 }

@@ -17,7 +17,7 @@ use protocol::Request;
 use quorum::{Leader, QuorumHandle, Status};
 use security::Principal;
 use tokio::sync::Semaphore;
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, backoff_ms};
 
 use crate::guard::Identity;
 
@@ -128,7 +128,7 @@ impl<E: Env> ControllerHandle<E> {
     ) -> Result<R::Response, ErrorCode> {
         let env = &self.peers.env;
         let deadline = env.clock().mono().after_ms(SEARCH_MS);
-        let (mut status, mut retry_ms) = (self.quorum.status.clone(), RETRY_MS_MIN);
+        let (mut status, mut retries) = (self.quorum.status.clone(), 0);
         while env.clock().mono() < deadline && is_true() {
             let leader = leader_of(&status.borrow_and_update()).clone();
             let result = match leader {
@@ -165,10 +165,11 @@ impl<E: Env> ControllerHandle<E> {
             if !matches!(result, Err(ErrorCode::NOT_CONTROLLER)) {
                 return result;
             }
+            let retry_ms = backoff_ms(RETRY_MS_MIN, retries, RETRY_MS_MAX);
             if let Some(Err(_)) = within(env, retry_ms, status.changed()).await {
                 break;
             }
-            retry_ms = (retry_ms * 2).min(RETRY_MS_MAX);
+            retries += 1;
         }
         Err(ErrorCode::REQUEST_TIMED_OUT)
     }

@@ -18,7 +18,7 @@ use metadata::{BrokerRegistration, Image};
 use peers::{Link, LinkError};
 use protocol::{ApiVersionsRequest, DescribeClusterRequest};
 use storage::write::log_driver::next_job;
-use types::{BrokerId, Mono};
+use types::{BrokerId, Mono, backoff_ms};
 
 use crate::cluster::ClusterView;
 use crate::config::Roles;
@@ -135,7 +135,7 @@ async fn probe<E: Env>(cluster: &ClusterView<E>, broker: &BrokerRegistration) {
     };
     let (env, mut images) = (&cluster.env, cluster.applied.clone());
     let is_active = || cluster.controller.quorum.status.borrow().is_active;
-    let (mut is_reported, mut retry_ms) = (false, RETRY_MS_MIN);
+    let (mut is_reported, mut retries) = (false, 0);
     while images
         .wait_for(|image| image.is_active(broker.id))
         .await
@@ -158,7 +158,7 @@ async fn probe<E: Env>(cluster: &ClusterView<E>, broker: &BrokerRegistration) {
                     .await
                     .is_ok()
                 {
-                    (is_reported, retry_ms) = (false, RETRY_MS_MIN);
+                    (is_reported, retries) = (false, 0);
                     cluster.suspects.until().remove(&broker.id);
                     if !matches!(ping(cluster, broker, link).await, LinkError::TimedOut) {
                         let until = env.clock().mono().after_ms(SUSPECT_MS);
@@ -177,8 +177,8 @@ async fn probe<E: Env>(cluster: &ClusterView<E>, broker: &BrokerRegistration) {
                 }
             }
         }
-        pause(env, retry_ms).await;
-        retry_ms = (retry_ms * 2).min(RETRY_MS_MAX);
+        pause(env, backoff_ms(RETRY_MS_MIN, retries, RETRY_MS_MAX)).await;
+        retries += 1;
         if !images.borrow().is_active(broker.id) {
             cluster.neighbours.forget(broker.id);
         }
