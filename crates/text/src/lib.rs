@@ -9,18 +9,21 @@
 //! [`decode`] takes a whole file that must be text. [`Reader`] takes a stream that can also be binary.
 //! No error quotes the text, because it can contain a password.
 //!
-//! [`properties`] and [`pattern`] read two notations of Java: properties files and regular expressions.
+//! [`properties`] and [`pattern`] read two notations of Java: properties files and regular expressions. [`placeholders`] finds
+//! `${env:NAME}` in settings.
 //! [`prometheus`] writes metrics, and [`calendar`] serves all notations of dates. [`escape`] keeps names as text.
 #![warn(missing_docs)]
 
 pub mod calendar;
 pub mod escape;
 pub mod pattern;
+mod placeholders;
 pub mod prometheus;
 pub mod properties;
 mod stream;
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+pub use placeholders::{Placeholder, placeholders};
 pub use stream::{Finding, Reader};
 
 /// Why a text cannot be read. The first line has the number 1.

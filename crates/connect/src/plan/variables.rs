@@ -6,6 +6,7 @@ use std::path::Path;
 
 use connect_data::settings::{Credential, Kind};
 use env::{Disk, Env, File, OpenOptions};
+use text::placeholders;
 
 use super::secrets::Redactor;
 use crate::access::Binding;
@@ -38,33 +39,6 @@ pub(super) async fn replace<E: Env>(
         bindings.push(binding);
     }
     Ok((replaced + &text[end..], bindings))
-}
-
-struct Placeholder<'a> {
-    start: usize,
-    text: &'a str,
-    provider: &'a str,
-    place: &'a str,
-}
-
-/// Those without a provider, such as `${topic}`, belong to the plugin.
-fn placeholders(text: &str) -> Vec<Placeholder<'_>> {
-    let (mut all, mut end) = (Vec::new(), 0);
-    while let Some(start) = text[end..].find("${").map(|it| end + it)
-        && let Some(length) = text[start..].find('}')
-    {
-        end = start + length + 1;
-        if let Some((provider, place)) = text[start + 2..end - 1].split_once(':') {
-            let text = &text[start..end];
-            all.push(Placeholder {
-                start,
-                text,
-                provider,
-                place,
-            });
-        }
-    }
-    all
 }
 
 pub(crate) fn has_any(text: &str) -> bool {

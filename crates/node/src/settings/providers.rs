@@ -43,22 +43,16 @@ fn replace(
     providers: &BTreeMap<String, Provider>,
     variables: &BTreeMap<String, String>,
 ) -> Result<String> {
-    let (mut out, mut rest) = (String::new(), text);
-    while let Some((before, after)) = rest.split_once("${")
-        && let Some((inside, after)) = after.split_once('}')
-    {
-        out += before;
-        let (name, place) = inside.split_once(':').unwrap_or_default();
-        match providers.get(name) {
-            Some(provider) => {
-                let (path, key) = place.split_once(':').unwrap_or(("", place));
-                out += &provider.get(Path::new(path), key, variables)?;
-            }
-            None => out.extend(["${", inside, "}"]),
+    let (mut out, mut end) = (String::new(), 0);
+    for found in text::placeholders(text) {
+        if let Some(provider) = providers.get(found.provider) {
+            let (path, key) = found.place.split_once(':').unwrap_or(("", found.place));
+            out += &text[end..found.start];
+            out += &provider.get(Path::new(path), key, variables)?;
+            end = found.start + found.text.len();
         }
-        rest = after;
     }
-    Ok((out + rest).trim().to_owned())
+    Ok((out + &text[end..]).trim().to_owned())
 }
 
 impl Provider {
