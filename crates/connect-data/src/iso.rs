@@ -18,20 +18,24 @@ pub fn wide_microseconds(text: &str) -> Option<i128> {
         ("-", offset) => -clock_us(offset)?,
         _ => return None,
     };
-    Some(i128::from(days(date)?) * 86_400_000_000 + i128::from(clock_us(clock)? - zone_us))
+    let (year, month, day) = date_parts(date)?;
+    let days = text::calendar::checked_days_of(year, month, day)?;
+    Some(i128::from(days) * 86_400_000_000 + i128::from(clock_us(clock)? - zone_us))
 }
 
-/// The days since 1970 in the Gregorian calendar, in which the year 0 is 1 BC.
-fn days(date: &str) -> Option<i64> {
+/// The year, the month and the day of `2024-02-29`, which need not be in the calendar.
+#[must_use]
+pub fn date_parts(date: &str) -> Option<(i64, i64, i64)> {
     let mut parts = date
         .rsplitn(3, '-')
         .map(|it| it.parse::<i32>().ok().map(i64::from));
     let (day, month, year) = (parts.next()??, parts.next()??, parts.next()??);
-    text::calendar::checked_days_of(year, month, day)
+    Some((year, month, day))
 }
 
-/// Reads `01`, `0102`, `01:02:03` or `01:02:03.5`.
-fn clock_us(text: &str) -> Option<i64> {
+/// The microseconds since midnight of `01`, `0102`, `01:02:03` or `01:02:03.5`.
+#[must_use]
+pub fn clock_us(text: &str) -> Option<i64> {
     let (mut rest, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     let digit = |it: u8| char::from(it).to_digit(10).map(i64::from);
     let mut seconds = 0;

@@ -1,6 +1,8 @@
 //! Dates and times. They are written as in RFC 3339, and read in the usual spellings of ISO 8601
 //! and of SQL. Nothing is rounded.
 //!
+//! Connect's `iso` module has another grammar: it refuses `2024/1/31 0:00 UTC`, and cuts off nanoseconds.
+//!
 //! `digits` is the number of decimal places of a second.
 
 use text::calendar::{checked_days_of, date_of, days_of};

@@ -100,7 +100,7 @@ impl Format {
             Format::Date if schema.logical().is_some() => Value::Date(time::parse_date(text)?),
             Format::Date => Value::Int32(time::parse_date(text)?),
             Format::Time { unit_ns } => {
-                let units = time::parse_time(text)? * 1000 / unit_ns;
+                let units = connect::data::iso::clock_us(text)? * 1000 / unit_ns;
                 match (schema.logical(), unit_ns) {
                     (Some(_), _) => Value::Time(units.try_into().ok()?),
                     (None, 1_000_000) => Value::Int32(units.try_into().ok()?),

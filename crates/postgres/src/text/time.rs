@@ -5,6 +5,7 @@
 use std::fmt::Write;
 
 use ::text::calendar::{date_of, days_of};
+use connect::data::iso::{clock_us, date_parts};
 
 const SECOND_US: i64 = 1_000_000;
 const DAY_US: i64 = 86_400 * SECOND_US;
@@ -20,15 +21,6 @@ pub(crate) fn parse_date(text: &str) -> Option<i32> {
             .try_into()
             .ok(),
     }
-}
-
-/// Parses `01:02:03.5` as microseconds since midnight.
-pub(crate) fn parse_time(text: &str) -> Option<i64> {
-    let mut parts = text.splitn(3, ':');
-    let hours = i64::from(parts.next()?.parse::<u8>().ok()?);
-    let minutes = parts.next().map_or(Some(0), |it| it.parse::<u8>().ok())?;
-    let seconds_us = parts.next().map_or(Some(0), seconds_as_us)?;
-    ((hours * 60 + i64::from(minutes)) * 60 * SECOND_US).checked_add(seconds_us)
 }
 
 /// Parses `2024-02-29 01:02:03.5`, which can go on with `+00` and ` BC`, in units of `unit_ns` nanoseconds.
@@ -48,7 +40,7 @@ pub(crate) fn parse_timestamp(text: &str, unit_ns: i64) -> Option<i64> {
 fn split_timestamp(text: &str) -> Option<(i64, i64)> {
     let bare = text.trim_end_matches(" BC").trim_end_matches("+00");
     let (date, time) = bare.split_once(' ')?;
-    Some((days(date, text.ends_with(" BC"))?, parse_time(time)?))
+    Some((days(date, text.ends_with(" BC"))?, clock_us(time)?))
 }
 
 /// Parses `P1Y2M-3DT4H5M6.78S` as microseconds.
@@ -122,10 +114,10 @@ fn iso_day(days: i64) -> String {
 /// Turns `01:02:03+05:30` into ISO 8601 in UTC.
 pub(crate) fn time_as_iso(text: &str) -> Option<String> {
     let (time, zone) = text.split_at(text.find(['+', '-'])?);
-    let zone_us = parse_time(&zone[1..])? * if zone.starts_with('-') { -1 } else { 1 };
+    let zone_us = clock_us(&zone[1..])? * if zone.starts_with('-') { -1 } else { 1 };
     let mut out = String::new();
     write_time(
-        parse_time(time)?.checked_sub(zone_us)?.rem_euclid(DAY_US),
+        clock_us(time)?.checked_sub(zone_us)?.rem_euclid(DAY_US),
         &mut out,
     );
     Some(out + "Z")
@@ -209,12 +201,8 @@ fn seconds_as_us(text: &str) -> Option<i64> {
         .checked_add(sign * fraction_us)
 }
 
-/// In this calculation and its inverse, a year starts in March, so that its leap day is last.
 fn days(date: &str, is_before_christ: bool) -> Option<i64> {
-    let mut parts = date
-        .splitn(3, '-')
-        .map(|it| it.parse::<u32>().ok().map(i64::from));
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
+    let (year, month, day) = date_parts(date)?;
     let year = if is_before_christ { 1 - year } else { year };
     Some(days_of(year, month, day))
 }
