@@ -46,6 +46,8 @@ impl Output {
 }
 
 /// A type with a JSON schema.
+///
+/// `schemars` would change the schemas that programs read: it writes an optional number as a list of types, not as `anyOf`.
 pub trait Shape {
     fn shape() -> Value;
 }

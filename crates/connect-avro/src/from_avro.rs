@@ -1,4 +1,6 @@
 //! Maps a schema of Avro to one of Connect, and keeps what decoding needs of it.
+//!
+//! The crate `schema` checks the text and resolves its references. Its graph is private, so this maps the resolved text.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

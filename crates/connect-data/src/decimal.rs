@@ -1,4 +1,6 @@
 //! The text and the arithmetic of decimals, which are those of Java's `BigDecimal`.
+//!
+//! The crate `bigdecimal` has other texts: it writes Java's `2E+9` as `2000000000` and `0E-8` as `0`, and reads `1_0`.
 
 use std::fmt::{self, Display};
 

@@ -3,6 +3,8 @@
 //! Others can read a copy while the owner goes on. The map consists of chunks. A change copies
 //! one chunk and the list of chunks. To compare two maps, only chunks that they do not share are
 //! compared.
+//!
+//! `imbl` has such a map, but `cargo xtask licences` refuses its licence, the MPL.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;

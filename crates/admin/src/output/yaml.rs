@@ -1,6 +1,7 @@
 //! YAML for `--output yaml`: lists, maps and scalars.
 //!
 //! A string is quoted, as in JSON, unless every reader of YAML 1.1 and 1.2 takes it for a string without quotes.
+//! `serde-saphyr` fails the test of that rule, and would change what scripts read: it writes `'-'` and `"\L"`, which are not JSON.
 
 use serde_json::{Map, Value};
 use text::escape;

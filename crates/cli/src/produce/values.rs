@@ -1,4 +1,6 @@
 //! Splits an input into JSON values: one on each line, pretty-printed, or the items of an array.
+//!
+//! The stream of `serde_json` gives an array only as a whole, and skips the empty lines that are tombstones here.
 
 use std::io::{self, BufRead};
 

@@ -297,6 +297,12 @@ mod tests {
     }
 
     #[test]
+    fn a_store_without_encryption_needs_no_password() {
+        let bytes = std::fs::read(path("plain.p12")).unwrap();
+        assert_eq!(super::pkcs12::parse(&bytes, None).unwrap().keys.len(), 1);
+    }
+
+    #[test]
     fn pem_is_read_as_windows_saves_it() {
         let text = format!("\u{feff}{}{}", read("aes.key"), read("v1.crt")).replace('\n', "\r\n");
         let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));

@@ -1,4 +1,6 @@
 //! Stores in PKCS12 (RFC 7292), as keytool and OpenSSL write them.
+//!
+//! `p12-keystore` refuses `plain.p12` without its password, and cannot open a key with `ssl.key.password`.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use der::asn1::{AnyRef, ObjectIdentifier, OctetString};

@@ -1,4 +1,6 @@
 //! Chooses the proxy for a URL from the usual variables, as curl does.
+//!
+//! reqwest's own choice fails the tests below: it sends `localhost` to the proxy, and knows no ports in `NO_PROXY`.
 
 use std::net::IpAddr;
 use std::sync::Once;

@@ -1,4 +1,6 @@
 //! Reads the tokens of JSON. Strings without escapes are slices of the input.
+//!
+//! `serde_json` rounds a number of 30 digits, and the converter must keep them all.
 
 use std::collections::BTreeMap;
 
