@@ -26,11 +26,11 @@ pub fn wide_microseconds(text: &str) -> Option<i128> {
 /// The year, the month and the day of `2024-02-29`, which need not be in the calendar.
 #[must_use]
 pub fn date_parts(date: &str) -> Option<(i64, i64, i64)> {
+    let (sign, date) = date.strip_prefix('-').map_or((1, date), |it| (-1, it));
     let mut parts = date
-        .rsplitn(3, '-')
-        .map(|it| it.parse::<i32>().ok().map(i64::from));
-    let (day, month, year) = (parts.next()??, parts.next()??, parts.next()??);
-    Some((year, month, day))
+        .splitn(3, '-')
+        .map(|it| it.parse::<u32>().ok().map(i64::from));
+    Some((sign * parts.next()??, parts.next()??, parts.next()??))
 }
 
 /// The microseconds since midnight of `01`, `0102`, `01:02:03` or `01:02:03.5`.
