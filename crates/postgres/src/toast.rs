@@ -20,7 +20,9 @@ pub(crate) fn placeholder(schema: &Schema) -> Option<Value> {
 
 fn of_text(schema: &Schema, text: &Str) -> Option<Value> {
     let octets = text.strip_prefix("hex:");
-    let octets = octets.and_then(|it| crate::text::bits::parse_bytes(&format!("\\x{it}")));
+    // A last digit without a partner is left out.
+    let octets = octets.map(|it| &it.as_bytes()[..it.len() / 2 * 2]);
+    let octets = octets.and_then(|it| base16ct::mixed::decode_vec(it).ok());
     let bytes = Bytes::from(octets.unwrap_or_else(|| text.as_bytes().to_vec()));
     let name = schema.name.as_deref().unwrap_or_default();
     Some(match &schema.kind {
