@@ -73,7 +73,7 @@ use state_machine::Runtime;
 use storage::Logs;
 use storage::error::{ReadError, StorageError};
 use storage::log::Log;
-use storage::write::log_driver::{Done, RETRY_MS, next_job};
+use storage::log::driver::{Done, RETRY_MS, next_job};
 use tokio::sync::Notify;
 use types::{
     BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, knob,

@@ -9,7 +9,7 @@ use raft::{Effect, ElectionState, Input, QuorumConfig, QuorumReplica, ReplicaKey
 use rand_core::Rng;
 use records::Batches;
 use records::control::{ControlRecord, LeaderChange, Voter};
-use storage::write::log_driver::{Done, Event, LogDriver};
+use storage::log::driver::{Done, Event, LogDriver};
 use types::{LogPosition, Mono, NextOffset, TimestampMs};
 
 use super::open::Opened;

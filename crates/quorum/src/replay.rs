@@ -17,7 +17,7 @@ use records::BatchHeader;
 use state_machine::{Unreadable, for_each_record};
 use storage::error::ReadError;
 use storage::log::Log;
-use storage::write::log_driver::RETRY_MS;
+use storage::log::driver::RETRY_MS;
 use types::{NextOffset, Offset};
 
 use super::recover::is_recovery;
@@ -36,7 +36,7 @@ pub(crate) fn read<D: Disk>(
     end: NextOffset,
     bytes_max: usize,
 ) -> impl Future<Output = Result<Bytes, ReadError>> + Send + use<D> {
-    let plan = log.read(from, end, bytes_max, true);
+    let plan = log.reads().read(from, end, bytes_max, true);
     async move {
         let read = plan?.run().await?;
         Ok(protocol::Records::from_chunks(read.chunks).into_bytes())

@@ -160,7 +160,8 @@ impl Snapshots {
         jobs: &mut Jobs<E>,
     ) {
         if let [.., older, _] = self.kept[..] {
-            log.delete_records_before(older.end.position());
+            log.maintenance()
+                .delete_records_before(older.end.position());
         }
         self.write_if_due(env, log, image, voters, jobs);
         if !self.is_busy

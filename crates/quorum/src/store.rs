@@ -11,7 +11,7 @@ use records::BatchHeader;
 use storage::Logs;
 use storage::error::{AppendError, StorageError};
 use storage::log::Log;
-use storage::write::log_driver::{LogDriver, Pace, Place};
+use storage::log::driver::{LogDriver, Pace, Place};
 use types::{LeaderEpoch, NextOffset, Offset, sometimes};
 
 use super::open::report_opened;

@@ -89,8 +89,11 @@ fn append<D: Disk>(log: &mut Log<D>, (bytes, header): &(Bytes, BatchHeader)) {
 }
 
 async fn job<D: Disk>(log: &mut Log<D>, sync: bool) {
-    if let Some(job) = log.start_job(if sync { Goal::Sync } else { Goal::Write }) {
-        let outcome = log.finish_job(job.await);
+    if let Some(job) = log
+        .jobs()
+        .start_job(if sync { Goal::Sync } else { Goal::Write })
+    {
+        let outcome = log.jobs().finish_job(job.await);
         assert_eq!(outcome.error, None);
     }
 }
@@ -197,11 +200,11 @@ async fn many<D: Disk>(disk: &D, dir: &Path, mode: OpenMode, logs: usize, round:
     }
     let what = format!("1 KiB to each of {logs} logs, synced");
     meter.print(round, mode, &what, times * logs, 0.0);
-    let memory: usize = all.iter().map(Log::memory_bytes).sum();
+    let memory: usize = all.iter().map(|it| it.contents().memory_bytes()).sum();
     for log in &mut all {
         log.release_idle();
     }
-    let idle: usize = all.iter().map(Log::memory_bytes).sum();
+    let idle: usize = all.iter().map(|it| it.contents().memory_bytes()).sum();
     println!(
         "       memory per log: {} B after appends, {} B idle",
         memory / logs,

@@ -77,10 +77,12 @@ fn main() {
             log.append(&bytes, &header, base, epoch, None, Wall(0))
                 .expect("room");
             if i % 7 == 0
-                && let Some(job) = log.start_job(if i % 2 == 0 { Goal::Sync } else { Goal::Write })
+                && let Some(job) =
+                    log.jobs()
+                        .start_job(if i % 2 == 0 { Goal::Sync } else { Goal::Write })
             {
                 let done = job.await;
-                assert_eq!(log.finish_job(done).error, None);
+                assert_eq!(log.jobs().finish_job(done).error, None);
             }
         }
         log.close(&state).await.expect("closed in order");

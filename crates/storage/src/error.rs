@@ -35,7 +35,7 @@ impl StorageError {
     /// Whether the disk is full, so that a later try can succeed.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        matches!(self, StorageError::Io { source, .. } if crate::write::failure::is_full(source))
+        matches!(self, StorageError::Io { source, .. } if is_full(source))
     }
 
     /// Whether nothing was tried, because the rest of a full disk is kept for deletions.
@@ -51,7 +51,7 @@ impl StorageError {
     /// Whether the process lacks file descriptors or memory, so that a later try can succeed.
     #[must_use]
     pub fn is_starved(&self) -> bool {
-        matches!(self, StorageError::Io { source, .. } if crate::write::failure::is_starved(source))
+        matches!(self, StorageError::Io { source, .. } if is_starved(source))
     }
 
     /// For `map_err`: an I/O error at `path`.
@@ -143,4 +143,27 @@ pub enum ReadError {
     },
     #[error("the log is offline")]
     Offline,
+}
+
+/// There are too many open files in the process or on the machine.
+pub(crate) const EMFILE: i32 = 24;
+
+const ENFILE: i32 = 23;
+
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
+/// Whether a file could not be opened because too many are open.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(EMFILE | ENFILE))
+}
+
+/// Whether the process or the machine lacks resources. The disk was not used, and trying again
+/// later can help.
+pub(crate) fn is_starved(error: &io::Error) -> bool {
+    lacks_descriptors(error) || error.kind() == io::ErrorKind::OutOfMemory
 }

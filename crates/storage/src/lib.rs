@@ -6,15 +6,23 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`log`] | the log, which combines the other parts, and its appends |
-//! | [`mod@format`] | the files of a log: their names, their bytes and their checksums |
-//! | `segment` | the segments in memory, and access to their files |
-//! | [`mod@write`] | how appended batches become written and durable |
-//! | [`read`] | reads by offset and by time, and aborted transactions |
-//! | [`upkeep`] | snapshots, retention, compaction and truncation |
-//! | [`recovery`] | creating, opening and closing a log |
-//! | [`dirs`] | all logs of a node, and its log directories |
 //! | [`tools`] | printing, checking and repairing logs without a broker |
+//! | [`dirs`] | all logs of a node, and its log directories |
+//! | [`log`] | the log: its appends, its life cycle and its driver. It joins the four concerns below |
+//! | [`jobs`] | starts writes, syncs and rounds of upkeep, and applies their results |
+//! | [`recovery`] | creates and opens the files of a log |
+//! | [`upkeep`] | snapshots, checkpoints, retention, compaction and truncation |
+//! | [`read`] | reads by offset and by time, and aborted transactions |
+//! | [`contents`] | what a log holds, which all concerns need |
+//! | `segment` | the segments in memory, and access to their files |
+//! | [`mod@write`] | the tail, the schedule, the journal, and the disk operations of a job |
+//! | [`config`] | the settings of a log |
+//! | [`mod@format`] | the files of a log: their names, their bytes and their checksums |
+//! | [`error`] | the errors |
+//!
+//! A module imports only those below it. The fields of [`Log`] are private to [`log`]. It lends each concern
+//! the parts that this needs, as in `log.reads().read(…)` or `log.maintenance().apply_retention(…)`.
+//! `cargo xtask layers` checks the order, and that no type has more than 60 methods.
 //!
 //! Invariants, checked by assertions: log start <= durable end <= written end <= log end. Batches
 //! follow each other without gaps in the file, and without gaps in their offsets, except after
@@ -23,30 +31,31 @@
 
 pub mod log;
 
-pub mod format;
-mod segment;
-
-pub mod write;
-
+pub mod jobs;
 pub mod read;
-
 pub mod recovery;
 pub mod upkeep;
+
+pub mod contents;
+mod segment;
+pub mod write;
+
+pub mod config;
+pub mod error;
+pub mod format;
 
 pub mod dirs;
 pub mod tools;
 
-pub mod config;
-pub mod error;
-
-pub use config::{LogConfig, LogIdentity};
+pub use config::LogConfig;
 pub use dirs::log_dir::PartitionDir;
 pub use dirs::logs::Logs;
 pub use dirs::reserve::{Reserve, Room};
-pub use dirs::space::Pressure;
 pub use error::{AppendError, ReadError, StorageError};
+pub use format::identity::LogIdentity;
 pub use format::state::FaultyRange;
-pub use log::{Appended, Health, Log};
+pub use jobs::sync::SyncDone;
+pub use log::{Appended, Log};
 pub use read::read_ahead::ReadAhead;
 pub use read::time_lookup::{MaxTimePlan, TimePlan, TimestampOffset, Yield};
 pub use read::transactions::AbortedPlan;
@@ -56,5 +65,5 @@ pub use upkeep::clock_jumps::ClockJumps;
 pub use upkeep::retention::Retained;
 pub use write::failure::JobError;
 pub use write::job::{JobDone, JobOutcome};
-pub use write::schedule::Goal;
-pub use write::sync::SyncDone;
+pub use write::schedule::{Goal, Health};
+pub use write::space::Pressure;

@@ -88,8 +88,12 @@ impl Node {
     }
 
     fn flush(&mut self) {
-        while let Some(job) = self.log.start_job(Goal::Sync) {
-            assert_eq!(self.log.finish_job(now(job)).error, None, "{NO_FAULTS}");
+        while let Some(job) = self.log.jobs().start_job(Goal::Sync) {
+            assert_eq!(
+                self.log.jobs().finish_job(now(job)).error,
+                None,
+                "{NO_FAULTS}"
+            );
         }
     }
 
@@ -107,6 +111,7 @@ impl Node {
     ) -> Option<Pass<MemDisk>> {
         self.flush();
         self.log
+            .compaction()
             .start_compaction(CompactionOrder {
                 config: CompactionConfig {
                     dirty_ratio_min: 0.0,
@@ -128,7 +133,7 @@ impl Node {
     }
 
     pub fn replace(&mut self, replacement: Replacement<MemDisk>) {
-        self.log.replace_segments(replacement);
+        self.log.maintenance().replace_segments(replacement);
         self.flush();
     }
 
@@ -136,16 +141,19 @@ impl Node {
         while let Some(replacement) = advance(&mut pass) {
             self.replace(replacement);
         }
-        self.log.finish_compaction(Ok(pass.compacted()));
+        self.log
+            .maintenance()
+            .finish_compaction(Ok(pass.compacted()));
     }
 
     /// Fetches one batch at a time, until a fetch is empty.
     pub fn fetch_all(&self) -> Vec<Fetched> {
         let (mut at, end) = (Offset(0), self.log.log_end_offset());
         let fetch = || {
-            let plan = self.log.read(at, end, 1, true).expect(NO_FAULTS);
+            let plan = self.log.reads().read(at, end, 1, true).expect(NO_FAULTS);
             let read = now(plan.run()).expect(NO_FAULTS);
-            let aborted = now(self.log.aborted_between(at, end).run(&read)).expect(NO_FAULTS);
+            let aborted =
+                now(self.log.reads().aborted_between(at, end).run(&read)).expect(NO_FAULTS);
             let batch = Batches::new(read.chunks.concat().into())
                 .next()?
                 .expect(NO_FAULTS);

@@ -7,7 +7,7 @@ use env::{Either, Env, race};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use shard::Errand;
-use storage::write::log_driver::next_job;
+use storage::log::driver::next_job;
 use tokio::sync::mpsc;
 use types::knob;
 

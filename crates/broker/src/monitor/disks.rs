@@ -7,7 +7,7 @@ use flow::wait::pause;
 use metadata::findings::{DirTrouble, DiskReport, Trouble};
 use storage::Pressure;
 use storage::dirs::placement::DataDir;
-use storage::dirs::pulse::Probed;
+use storage::write::pulse::Probed;
 use types::TopicPartition;
 
 use super::{ReplicaSample, replicas};

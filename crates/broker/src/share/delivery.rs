@@ -26,7 +26,7 @@ use share::partition::{
 };
 use share::{DeliveryState, Notes, ShareKey, Writer};
 use state_machine::Grace;
-use storage::write::log_driver::next_job;
+use storage::log::driver::next_job;
 use tokio::sync::{mpsc, oneshot};
 use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, knob};
 

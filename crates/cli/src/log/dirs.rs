@@ -8,8 +8,8 @@ use admin::exit::{Exit, Failure};
 use anyhow::{Context as _, Result};
 use env::Env;
 use env_tokio::TokioEnv;
-use storage::dirs::log_dir::{parse_dir_name, partitions};
-use storage::format::names::{self, META_PROPERTIES, parse_segment_file};
+use storage::dirs::log_dir::partitions;
+use storage::format::names::{self, META_PROPERTIES, parse_dir_name, parse_segment_file};
 
 /// The journal of a log is in its data directory. A link can lead into that directory, or out of it.
 fn as_the_node_names_it(dir: &Path) -> io::Result<PathBuf> {

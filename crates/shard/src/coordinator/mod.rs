@@ -545,7 +545,9 @@ fn read<E: Env>(
     } else {
         REPLAY_BYTES
     };
-    let plan = (partition.state.driver.log).read(from, end, bytes, true);
+    let plan = (partition.state.driver.log)
+        .reads()
+        .read(from, end, bytes, true);
     work.recovering += 1;
     work.jobs.push(Box::pin(async move {
         rare_pause(&env, "coordinator loads slowly", 50).await;

@@ -29,7 +29,9 @@ pub(crate) fn write_if_far<E: Env>(state: &mut PartitionState<E>) {
     };
     if is_in_step(state) {
         let (log_state, committed) = (state.replica.log_state(), state.replica.high_watermark());
-        (state.driver.log).checkpoint_in_memory(log_state, in_memory, committed);
+        (state.driver.log)
+            .maintenance()
+            .checkpoint_in_memory(log_state, in_memory, committed);
     }
     // Otherwise the first write after a restart would cause one in each large log.
     if !state.driver.log.is_near_clean_start(distance) {
@@ -40,14 +42,19 @@ pub(crate) fn write_if_far<E: Env>(state: &mut PartitionState<E>) {
 /// Called after each check of retention. Returns whether the log writes one.
 pub(crate) fn write_if_slow<E: Env>(state: &mut PartitionState<E>) -> bool {
     if state.replica.high_watermark() == state.replica.log_end() {
-        state.driver.log.forget_checkpoints_in_memory();
+        (state.driver.log)
+            .maintenance()
+            .forget_checkpoints_in_memory();
     }
     let least = knob!("bytes between checkpoints of a slow log": SLOW_DISTANCE, 100..=4_000);
     write(state, distance_of(state, least))
 }
 
 fn distance_of<E: Env>(state: &PartitionState<E>, least: u32) -> u32 {
-    let growth = GROWTH_MIN * state.driver.log.checkpoint_bytes(state.replica.log_state());
+    let growth = GROWTH_MIN
+        * (state.driver.log)
+            .contents()
+            .checkpoint_bytes(state.replica.log_state());
     growth.clamp(least as usize, u32::MAX as usize) as u32
 }
 
@@ -55,7 +62,9 @@ fn distance_of<E: Env>(state: &PartitionState<E>, least: u32) -> u32 {
 fn write<E: Env>(state: &mut PartitionState<E>, distance: u32) -> bool {
     is_in_step(state)
         && state.driver.log.pressure().allows_new_files()
-        && (state.driver.log).checkpoint(state.replica.log_state(), distance)
+        && (state.driver.log)
+            .maintenance()
+            .checkpoint(state.replica.log_state(), distance)
 }
 
 /// Whether the state of the replica is that of the log.

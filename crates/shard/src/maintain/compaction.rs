@@ -89,18 +89,21 @@ impl Compaction {
         let (env, logs) = (&state.node.env, &state.node.logs);
         let (config, now) = without_jumps(env, logs, local_settings(&state.config)?);
         let stable = settled(state, state.replica.last_stable_offset());
-        let pass = state.driver.log.start_compaction(CompactionOrder {
-            config,
-            now,
-            stable,
-            is_fully_replicated: state.registration.isr.len() == state.registration.replicas.len(),
-            producers: state.replica.producers().clone(),
-            key_bytes_max,
-            key_load: cleaner.io_buffer_load_factor.get(),
-            secret: [random.next_u64(), random.next_u64()],
-            piece_bytes,
-            unpacked_max: state.node.config.decompressed_bytes_max,
-        })?;
+        let pass = (state.driver.log)
+            .compaction()
+            .start_compaction(CompactionOrder {
+                config,
+                now,
+                stable,
+                is_fully_replicated: state.registration.isr.len()
+                    == state.registration.replicas.len(),
+                producers: state.replica.producers().clone(),
+                key_bytes_max,
+                key_load: cleaner.io_buffer_load_factor.get(),
+                secret: [random.next_u64(), random.next_u64()],
+                piece_bytes,
+                unpacked_max: state.node.config.decompressed_bytes_max,
+            })?;
         let pass = match state.registration.replicas.len() {
             ..=1 => pass,
             _ => pass.among_replicas(),
@@ -121,7 +124,8 @@ impl Compaction {
         let next = match step.reached {
             Ok(Some(replacement)) => {
                 let log = &mut state.driver.log;
-                if (log.replace_segments(replacement) || log.resume_compaction(&mut running.pass))
+                if (log.maintenance().replace_segments(replacement)
+                    || log.compaction().resume_compaction(&mut running.pass))
                     && !state.node.env.buggify("compaction ends early")
                 {
                     return Next::Step(Box::new(running));
@@ -130,7 +134,9 @@ impl Compaction {
             }
             Ok(None) => {
                 let compacted = running.pass.compacted();
-                state.driver.log.finish_compaction(Ok(compacted));
+                (state.driver.log)
+                    .maintenance()
+                    .finish_compaction(Ok(compacted));
                 let stats = running.pass.stats();
                 tracing::info!(
                     topic = &*state.topic,
@@ -145,15 +151,21 @@ impl Compaction {
                 Next::Done
             }
             Err(CompactionError::Stopped) => Next::Done,
-            Err(_) if state.driver.log.resume_compaction(&mut running.pass) => {
+            Err(_)
+                if (state.driver.log)
+                    .compaction()
+                    .resume_compaction(&mut running.pass) =>
+            {
                 return Next::Step(Box::new(running));
             }
             Err(error) => {
-                state.driver.log.finish_compaction(Err(&error));
+                (state.driver.log)
+                    .maintenance()
+                    .finish_compaction(Err(&error));
                 let log = &state.driver.log;
                 let check = match error {
                     CompactionError::Damaged { offset, .. } => {
-                        log.read(offset, log.log_end_offset(), 1, true).ok()
+                        log.reads().read(offset, log.log_end_offset(), 1, true).ok()
                     }
                     _ => None,
                 };
@@ -172,7 +184,7 @@ impl Compaction {
 pub(crate) fn roll_if_overdue<E: Env>(state: &mut PartitionState<E>) -> bool {
     let (log, now) = (&mut state.driver.log, state.node.now().wall);
     let is_overdue = log.pressure().allows_new_files()
-        && local_settings(&state.config).is_some_and(|it| log.is_overdue(now, &it));
+        && local_settings(&state.config).is_some_and(|it| log.compaction().is_overdue(now, &it));
     if is_overdue {
         log.roll(state.replica.log_state(), now);
     }
@@ -181,11 +193,11 @@ pub(crate) fn roll_if_overdue<E: Env>(state: &mut PartitionState<E>) -> bool {
 
 /// What a pass would compact, if one is due.
 pub(crate) fn dirt<E: Env>(state: &PartitionState<E>) -> Option<Dirt> {
-    let is_ready = state.driver.is_sound() && state.driver.log.can_compact();
+    let is_ready = state.driver.is_sound() && state.driver.log.compaction().can_compact();
     let settings = local_settings(&state.config).filter(|_| is_ready)?;
     let stable = settled(state, state.replica.last_stable_offset());
     let (settings, now) = without_jumps(&state.node.env, &state.node.logs, settings);
-    let dirt = state.driver.log.dirt(stable, now, &settings);
+    let dirt = state.driver.log.compaction().dirt(stable, now, &settings);
     dirt.is_due(&settings).then_some(dirt)
 }
 

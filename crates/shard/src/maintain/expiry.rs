@@ -25,7 +25,9 @@ impl Expiry {
         let elapsed_ms = now.mono.since(self.aged_at).as_millis() as i64;
         self.aged_at = now.mono;
         let after_ms = expiration_ms(state);
-        (state.driver.log).age(elapsed_ms, after_ms, has_producers, now.wall)
+        (state.driver.log)
+            .maintenance()
+            .age(elapsed_ms, after_ms, has_producers, now.wall)
     }
 }
 
@@ -54,10 +56,10 @@ pub(crate) fn take_over<E: Env>(state: &PartitionState<E>, end: NextOffset) -> O
 pub(crate) fn keep<E: Env>(state: &mut PartitionState<E>, end: NextOffset) {
     let (reached, log) = (end.min(state.replica.log_end()), &mut state.driver.log);
     if reached > log.expired_end() {
-        log.set_expired_end(reached);
+        log.maintenance().set_expired_end(reached);
         // Before that, a follower that restarts still copies from the leader.
         if reached == end {
-            log.store_expired_end();
+            log.maintenance().store_expired_end();
         }
     }
 }

@@ -33,14 +33,14 @@ impl NextStart {
     /// Returns the new start, if one was waiting. The caller marks the partition as dirty.
     pub fn move_now<E: Env>(&mut self, state: &mut PartitionState<E>) -> Option<Offset> {
         let to = self.0.take()?;
-        state.driver.log.delete_records_before(to);
+        state.driver.log.maintenance().delete_records_before(to);
         Some(to)
     }
 }
 
 /// Saves the indexes that reads have rebuilt, or else frees the memory of an idle log. Returns whether it saves some.
 pub(crate) fn save_or_release<E: Env>(state: &mut PartitionState<E>) -> bool {
-    let saves = state.driver.log.save_rebuilt_indexes();
+    let saves = state.driver.log.maintenance().save_rebuilt_indexes();
     if !saves {
         state.driver.release_idle();
     }
@@ -56,7 +56,9 @@ pub(crate) fn apply<E: Env>(state: &mut PartitionState<E>, upto: NextOffset) -> 
     let lead_ms = (state.node).clock_lead_ms(state.driver.log.config().retention_ms);
     let upto = held_end(state, upto, now, lead_ms).unwrap_or(upto);
     let log = &mut state.driver.log;
-    let retained = log.apply_retention(state.replica.log_state(), upto, now, lead_ms);
+    let retained = log
+        .maintenance()
+        .apply_retention(state.replica.log_state(), upto, now, lead_ms);
     retained.segments_removed > 0 || retained.has_rolled
 }
 
@@ -65,7 +67,7 @@ pub(crate) fn waits_for_dead_letters<E: Env>(state: &PartitionState<E>) -> bool 
     let (log, config) = (&state.driver.log, &state.node.config);
     state.replica.is_leader()
         && log.pressure() == Pressure::None
-        && !log.borrows_reserve()
+        && !log.contents().borrows_reserve()
         && !metadata::names::is_internal(&state.topic)
         && config.holds.are_needed(&config.replication.image())
 }
@@ -90,7 +92,9 @@ fn held_end<E: Env>(
         ..0 => -1,
         ms => ms.saturating_add(lead_ms),
     };
-    let wanted = log.start_after_retention((ms, log.config().retention_bytes), upto, now);
+    let wanted =
+        log.contents()
+            .start_after_retention((ms, log.config().retention_bytes), upto, now);
     if wanted <= log.requested_start() {
         holds.end(state.id);
         return None;
@@ -106,7 +110,7 @@ pub(crate) fn bytes_worth_compacting<E: Env>(state: &PartitionState<E>) -> Optio
     let pressure = state.driver.log.pressure();
     let is_compacted = metadata::names::is_internal(&state.topic) && state.config.compacts();
     (is_compacted && pressure != Pressure::NoInodes).then(|| {
-        let closed = state.driver.log.closed_bytes();
+        let closed = state.driver.log.contents().closed_bytes();
         let least = knob!("bytes of an internal segment": INTERNAL_SEGMENT_BYTES_MIN, 300..=4_000);
         let least = match pressure.lacks_bytes() {
             true => least.min(INTERNAL_SEGMENT_BYTES_MIN_WHEN_FULL),

@@ -26,9 +26,9 @@ use env::{Env, Seen};
 use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Condition, Cut, Effect, Gate, Input, Origin, Replica, ReplicaConfig};
 use records::BatchHeader;
-use storage::dirs::pulse::Pulse;
 use storage::error::AppendError;
-use storage::write::log_driver::{Done, Event, LogDriver, Pace, Place};
+use storage::log::driver::{Done, Event, LogDriver, Pace, Place};
+use storage::write::pulse::Pulse;
 use types::{ErrorCode, Mono, knob};
 
 use self::open::{OpenLog, log_config};
@@ -484,7 +484,7 @@ impl<E: Env> Partition<E> {
         }
         self.appends.release_written(&self.state);
         if self.demand == Demand::None {
-            self.state.driver.log.drop_cache();
+            self.state.driver.log.jobs().drop_cache();
         }
         checkpoints::write_if_far(&mut self.state);
         work.dirty.push(self.state.id);

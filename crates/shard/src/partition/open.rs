@@ -8,8 +8,8 @@ use partition::{Cut, Fence, ProducerRow, Tip};
 use storage::dirs::placement::{Assignment, Placement};
 use storage::error::StorageError;
 use storage::log::Log;
+use storage::log::driver::RETRY_MS;
 use storage::recovery::Recovered;
-use storage::write::log_driver::RETRY_MS;
 use storage::{LogConfig, LogIdentity, Logs};
 use types::{BrokerId, Mono, NextOffset, TopicPartition, Uuid, Wall, sometimes};
 

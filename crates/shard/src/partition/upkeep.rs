@@ -18,7 +18,9 @@ impl<E: Env> Partition<E> {
         let (input, next) = expiry::check(&self.state, from);
         self.step(work, input, None);
         (self.producer_claims).release(self.state.replica.producers(), from, next);
-        (self.state.driver.log).set_expired_end(self.state.replica.expired_end());
+        (self.state.driver.log)
+            .maintenance()
+            .set_expired_end(self.state.replica.expired_end());
         next
     }
 

@@ -33,14 +33,18 @@ pub(crate) fn look_up<E: Env>(
     let (goal, search) = match query.spec {
         OffsetSpec::Latest => return Ok(known(end.0, state.replica.leader_epoch())),
         OffsetSpec::MaxTimestamp => {
-            let plan = log.offset_of_max_timestamp(end, decompressed_bytes_max);
+            let plan = log
+                .reads()
+                .offset_of_max_timestamp(end, decompressed_bytes_max);
             (
                 TimeGoal::Latest,
                 plan.map(|it| Search::MaxTimestamp(Box::new(it))),
             )
         }
         OffsetSpec::At(time) => {
-            let plan = log.offset_for_timestamp(time, end, decompressed_bytes_max);
+            let plan = log
+                .reads()
+                .offset_for_timestamp(time, end, decompressed_bytes_max);
             (
                 TimeGoal::Since(time),
                 plan.map(|it| Search::Timestamp(Box::new(it))),

@@ -212,11 +212,14 @@ impl<E: Env> Planner<'_, E> {
         };
         let driver = &mut self.state.driver;
         driver.is_used = true;
-        let plan = driver.log.read(from, end, bytes_max, limits.min_one)?;
+        let plan = driver
+            .log
+            .reads()
+            .read(from, end, bytes_max, limits.min_one)?;
         let aborted = (isolation == Isolation::LastStable).then(|| {
             // Transactions that start after the read are not needed.
             let upto = plan.end_max().map_or(end, |read| read.min(end));
-            driver.log.aborted_between(wanted.offset, upto)
+            driver.log.reads().aborted_between(wanted.offset, upto)
         });
         Ok(PlannedRead {
             partition: self.state.id,

@@ -68,7 +68,7 @@ pub(crate) fn review<E: Env>(state: &mut PartitionState<E>) -> bool {
 
 /// A transaction whose marker was damaged would stay open after its records are deleted.
 pub(crate) fn hidden_transactions<E: Env>(state: &PartitionState<E>) -> Option<Input> {
-    let end = state.driver.log.deleted_damage_end();
+    let end = state.driver.log.contents().deleted_damage_end();
     let (oldest, _) = state.replica.producers().open_transactions().next()?;
     (oldest.is_before(end)).then_some(Input::DamageDeleted { end })
 }

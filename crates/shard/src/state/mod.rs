@@ -21,7 +21,7 @@ use metadata::bucket::Head;
 use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Condition, Cut, Replica};
 use protocol::Str;
-use storage::write::log_driver::LogDriver;
+use storage::log::driver::LogDriver;
 use types::{LeaderEpoch, NextOffset, Offset, TopicPartition};
 
 pub(crate) use self::node::{Node, broker_epoch};

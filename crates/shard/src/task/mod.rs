@@ -24,7 +24,7 @@ use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use partition::Defect;
 use storage::Logs;
-use storage::write::log_driver::next_job;
+use storage::log::driver::next_job;
 use tokio::sync::{mpsc, oneshot};
 use types::TopicPartition;
 

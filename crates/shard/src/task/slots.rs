@@ -12,9 +12,9 @@
 
 use env::{BrokerSet, Env, Seen};
 use partition::{Condition, Defect};
+use storage::Health;
 use storage::error::StorageError;
-use storage::log::Health;
-use storage::write::log_driver::RETRY_MS;
+use storage::log::driver::RETRY_MS;
 use types::{ErrorCode, Mono, NextOffset, TopicPartition};
 
 use super::timers::Timer;

@@ -10,7 +10,7 @@ use flow::wait::KeptTimer;
 use futures_util::future::BoxFuture;
 use storage::Logs;
 use storage::error::StorageError;
-use storage::write::log_driver::Done;
+use storage::log::driver::Done;
 use tokio::sync::Semaphore;
 use types::TopicPartition;
 

@@ -64,7 +64,7 @@ impl Backlog {
         let local_start = log.requested_start().max(next_start.unwrap_or_default());
         let from = head.next_upload(local_start).unwrap_or(local_start);
         let stable_end = uploadable(state, state.replica.end_for(UPLOAD_ISOLATION.into()));
-        let bytes_from = |offset| log.bytes_from(offset) + pointed.bytes_from(offset);
+        let bytes_from = |offset| log.contents().bytes_from(offset) + pointed.bytes_from(offset);
         let bytes = bytes_from(from);
         Some(Backlog {
             partition: state.id,
@@ -77,7 +77,7 @@ impl Backlog {
             bytes,
             stable_bytes: bytes.saturating_sub(bytes_from(stable_end.position())),
             has_uncounted_pointers: pointed.has_uncounted_pointers(state, from),
-            bytes_min: log.bytes_min_from(from) + pointed.bytes_min_from(from),
+            bytes_min: log.contents().bytes_min_from(from) + pointed.bytes_min_from(from),
             is_inherited: pointed.is_from_earlier_process(from)
                 || (state.replica.epochs().epoch_at(from))
                     .is_some_and(|it| it < state.replica.leader_epoch()),
@@ -133,7 +133,9 @@ pub(crate) fn expire_backlog<E: Env>(state: &PartitionState<E>) {
             .unwrap_or(-1),
         state.config.retention_bytes.map_or(-1, u64::cast_signed),
     );
-    let mut before = log.start_after_retention(limits, state.replica.high_watermark(), now);
+    let mut before =
+        log.contents()
+            .start_after_retention(limits, state.replica.high_watermark(), now);
     let first = head.settled_end().max(log.requested_start());
     if before > first && waits_for_dead_letters(state) {
         let led = (state.id, state.replica.leader_epoch());

@@ -75,10 +75,10 @@ impl<D: Disk> Logs<D> {
         now: Wall,
     ) -> Result<(Log<D>, PathBuf), StorageError> {
         sometimes!(Rare: "a follower keeps committed records that its leader lacks");
-        let dir = log.dir.clone();
+        let dir = log.contents().dir.clone();
         let _turn = dir.turn().await;
         let log = log.match_files(now).await?;
-        let (identity, end) = (dir.identity(), log.tail.mark());
+        let (identity, end) = (dir.identity(), log.contents().tail.mark());
         // The checksum tells apart different records at the same offsets.
         let range = format!(".{}-{}.{:08x}", from.0, end.offset.0, end.chain);
         let named = |suffix| {
@@ -112,13 +112,17 @@ impl<D: Disk> Logs<D> {
         to: &Path,
     ) -> Result<(), StorageError> {
         (self.disk.create_dir_all(to).await).map_err(StorageError::io(to))?;
-        let active = log.segments.active().row(log.tail.mark());
-        let closed = log.segments.closed().iter().map(|it| *it.row());
+        let active = log
+            .contents()
+            .segments
+            .active()
+            .row(log.contents().tail.mark());
+        let closed = log.contents().segments.closed().iter().map(|it| *it.row());
         let rows: Vec<SegmentRow> = closed.chain([active]).collect();
         for row in rows.iter().filter(|it| it.next > from.0 && it.size > 0) {
             let (mut position, mut base) = (0, row.base);
             if row.base < from.0 {
-                let walked = log.each_proven_batch(row, 0, |at, header, _| {
+                let walked = log.contents().each_proven_batch(row, 0, |at, header, _| {
                     if header.next_offset() <= from {
                         (position, base) =
                             (at + header.total_size() as u32, header.next_offset().0);
@@ -126,7 +130,7 @@ impl<D: Disk> Logs<D> {
                 });
                 walked.await?;
             }
-            let source = log.dir.segment_file(row.base, names::LOG);
+            let source = log.contents().dir.segment_file(row.base, names::LOG);
             let target = to.join(names::segment_file(base, names::LOG));
             let copied = self.copy_range(&source, position.into()..row.size.into(), &target);
             copied.await.map_err(StorageError::io(&target))?;

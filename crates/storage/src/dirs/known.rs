@@ -15,17 +15,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use env::{Disk, OpenOptions};
 use futures_util::future::join_all;
-use types::{PartitionIndex, TopicPartition, Uuid};
+use types::{TopicPartition, Uuid};
 
-use crate::config::LogIdentity;
-use crate::dirs::log_dir::parse_dir_name;
 use crate::dirs::logs::Logs;
-use crate::format::{files, names};
+use crate::format::files;
+use crate::format::identity::LogIdentity;
+use crate::format::names::{self, parse_dir_name, short_name, short_name_of};
 
 const FOLDER: &str = "known-logs";
 const COMPLETE: &str = "complete";
-/// So much of a topic's name fits into a file name, beside its partition and its id.
-const TOPIC_BYTES_MAX: usize = 200;
 const FILES_AT_ONCE: usize = 16;
 
 /// What this process knows of a log that the node has had.
@@ -319,15 +317,6 @@ fn parse(file_name: &str) -> Option<(&str, TopicPartition)> {
     Some((name, id))
 }
 
-fn short_name(topic: &str, partition: PartitionIndex) -> String {
-    names::log_dir(topic.get(..TOPIC_BYTES_MAX).unwrap_or(topic), partition)
-}
-
-/// The name under which the folder has the log with this directory.
-pub(crate) fn short_name_of(dir_name: &str) -> Option<String> {
-    parse_dir_name(dir_name).map(|(topic, partition)| short_name(&topic, partition))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -338,7 +327,7 @@ mod tests {
             cluster_id: None,
             topic_id: Uuid([0xab; 16]),
             topic: "a.b".repeat(83),
-            partition: PartitionIndex(i32::MAX),
+            partition: types::PartitionIndex(i32::MAX),
         };
         let name = file_name(&log);
         assert!(name.len() <= 255);

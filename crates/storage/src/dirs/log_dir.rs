@@ -12,9 +12,9 @@ use types::{PartitionIndex, Uuid, knob};
 
 use crate::error::StorageError;
 use crate::format::bad_sectors;
-use crate::format::names;
+use crate::format::listing::read_metadata;
+use crate::format::names::{self, parse_dir_name};
 use crate::format::state::StateFile;
-use crate::recovery::listing::read_metadata;
 
 /// So many topic ids are read at a time. A starting node opens no log before it has them all.
 const READS_MAX: usize = 16;
@@ -169,20 +169,6 @@ pub(crate) async fn strays<D: Disk>(
         }
         found.push(path);
     }
-}
-
-/// Splits `topic-partition`. Returns `None` for other names.
-#[must_use]
-pub fn parse_dir_name(name: &str) -> Option<(String, PartitionIndex)> {
-    if name.ends_with(names::DELETE_SUFFIX) || name.ends_with(names::STRAY_SUFFIX) {
-        return None;
-    }
-    let (topic, partition) = name.rsplit_once('-')?;
-    let digits = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
-    if topic.is_empty() || !digits {
-        return None;
-    }
-    Some((topic.to_owned(), PartitionIndex(partition.parse().ok()?)))
 }
 
 #[cfg(test)]

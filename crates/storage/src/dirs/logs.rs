@@ -16,23 +16,25 @@ use partition::ProducerRow;
 use tokio::sync::{Mutex, Semaphore};
 use types::{NextOffset, Offset, TopicPartition, Uuid, knob};
 
-use crate::config::{LogConfig, LogIdentity};
+use crate::config::LogConfig;
 use crate::dirs::committed::CommittedEnds;
 use crate::dirs::dir::{mark_deleted, remove_all, remove_dir};
-use crate::dirs::directory::Directory;
-use crate::dirs::file_budget::FileBudget;
 use crate::dirs::kept::Kept;
 use crate::dirs::known::KnownLogs;
-use crate::dirs::leases::Leases;
 use crate::dirs::log_dir::{has_log_of, is_anothers, set_aside, strays};
 use crate::dirs::placement::{DataDir, Placement};
 use crate::error::StorageError;
+use crate::format::identity::LogIdentity;
+use crate::format::listing::read_metadata;
 use crate::format::names;
 use crate::log::Log;
-use crate::recovery::listing::read_metadata;
 use crate::recovery::open::Recovered;
 use crate::upkeep::clock_jumps::ClockJumps;
+use crate::write::directory::Directory;
+use crate::write::file_budget::FileBudget;
 use crate::write::journal::{Journal, Sample, User};
+use crate::write::leases::Leases;
+use crate::write::space::Grant;
 
 /// How many logs can be opened at the same time, because this needs memory.
 const OPENS_MAX: usize = 64;
@@ -240,7 +242,7 @@ impl<D: Disk> Logs<D> {
         let log = Box::pin(Log::create_in(dir.clone(), config, now)).await?;
         self.check_mounted(parent).await?;
         self.note_found(dir.identity()).await;
-        let found = Recovered::of_new_log(&log);
+        let found = Recovered::of_new_log(log.contents());
         Ok((log, found))
     }
 
@@ -313,7 +315,15 @@ impl<D: Disk> Logs<D> {
         let parent = self.placement.path_for(identity.topic_partition())?;
         let path = parent.join(identity.dir_name());
         let dir = Directory::new(self.disk.clone(), path, identity);
-        Ok(Arc::new(dir.owned(lease, self)))
+        let home = self.placement.dirs().iter().find(|it| it.path == parent);
+        let grant = home.map_or_else(Grant::default, |it| Grant::new(it.space.clone()));
+        let journal = dir.journal().map(|_| self.journal_of(parent).clone());
+        Ok(Arc::new(dir.owned(
+            lease,
+            self.budget.clone(),
+            grant,
+            journal,
+        )))
     }
 
     /// Opens a log, but does not create it.

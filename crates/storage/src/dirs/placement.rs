@@ -13,15 +13,15 @@ use env::Disk;
 use tokio::sync::Notify;
 use types::{TopicPartition, Uuid};
 
-use crate::config::LogIdentity;
 use crate::dirs::dir::LogDir;
 use crate::dirs::log_dir::is_anothers;
 use crate::dirs::logs::Logs;
-use crate::dirs::pulse::Pulse;
-use crate::dirs::space::{Pressure, Space};
 use crate::error::StorageError;
-use crate::recovery::listing::read_metadata;
+use crate::format::identity::LogIdentity;
+use crate::format::listing::read_metadata;
 use crate::write::journal::OwnDisk;
+use crate::write::pulse::Pulse;
+use crate::write::space::{Pressure, Space};
 
 /// One entry of `log.dirs`.
 #[derive(Debug)]

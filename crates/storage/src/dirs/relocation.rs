@@ -15,19 +15,19 @@ use env::{Disk, File, IoClass, OpenMode, OpenOptions, SyncKind};
 use futures_util::future::{join, join_all};
 use types::knob;
 
-use crate::config::LogIdentity;
 use crate::dirs::dir::{mark_deleted, remove_all};
-use crate::dirs::directory::Directory;
-use crate::dirs::leases::Lease;
 use crate::dirs::logs::Logs;
 use crate::dirs::placement::DataDir;
 use crate::error::StorageError;
+use crate::format::forward_reader::ForwardReader;
+use crate::format::identity::LogIdentity;
 use crate::format::state::{SegmentRow, StateFile};
 use crate::format::{files, names};
 use crate::segment::closed_segments::load_index;
-use crate::segment::forward_reader::ForwardReader;
 use crate::upkeep::compaction::{CompactionError, Cursor};
+use crate::write::directory::Directory;
 use crate::write::job::write_side_file;
+use crate::write::leases::Lease;
 
 /// So much is written before a sync. The syncs of producers wait behind it: 17 ms at 125 MB/s.
 const PIECE_BYTES: usize = 2 << 20;

@@ -24,10 +24,10 @@ use std::path::{Path, PathBuf};
 
 use env::{Allocation, Disk, File, OpenOptions};
 
-use crate::dirs::space::Pressure;
 use crate::dirs::spare_inodes::SpareInodes;
+use crate::error::is_full;
 use crate::format::files;
-use crate::write::failure::is_full;
+use crate::write::space::Pressure;
 
 pub const FILE: &str = "disk-reserve";
 /// Older programs kept a part of the reserve in this file.

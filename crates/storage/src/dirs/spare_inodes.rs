@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use env::{Disk, OpenOptions};
 
+use crate::error::is_full;
 use crate::format::files;
-use crate::write::failure::is_full;
 
 pub const FOLDER: &str = "spare-inodes";
 /// Closing a segment needs fewer than this at a time.

@@ -10,8 +10,8 @@ use std::path::Path;
 use bytes::Bytes;
 use env::{Disk, File, OpenMode};
 
+use crate::error::is_starved;
 use crate::format::{files, names};
-use crate::write::failure::is_starved;
 
 const BLOCK: usize = OpenMode::ALIGNMENT;
 /// Zeros would look like a sector that was never written.

@@ -7,7 +7,7 @@ use env::Disk;
 use partition::{BatchMeta, Control, Marker};
 use records::{Batch, BatchHeader, ControlRecord, TransactionResult};
 
-use crate::segment::forward_reader::ForwardReader;
+use crate::format::forward_reader::ForwardReader;
 
 /// The part that is in the header. A control batch counts as one without effect.
 #[must_use]

@@ -32,10 +32,10 @@ use env::Disk;
 use types::NextOffset;
 
 use crate::format::digests::{self, digest};
+use crate::format::files::BLOCK;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::proof::{WAYPOINTS_MAX, Waypoint};
 use crate::format::state::Mark;
-use crate::segment::forward_reader::ForwardReader;
-use crate::write::tail::BLOCK;
 
 /// The disk writes a sector completely or not at all.
 pub const SECTOR: usize = 512;

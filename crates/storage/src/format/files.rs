@@ -78,3 +78,6 @@ pub(crate) async fn remove<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
         other => other,
     }
 }
+
+/// The disk writes whole blocks of this size.
+pub const BLOCK: u32 = OpenMode::ALIGNMENT as u32;

@@ -17,9 +17,10 @@ mod builder;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use records::BatchHeader;
 
-pub use self::builder::{BuilderMark, IndexBuilder};
 use crate::format::state::FaultyRange;
 use crate::format::{entries, names};
+
+pub use self::builder::{BuilderMark, IndexBuilder};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
@@ -473,6 +474,12 @@ pub fn encode_txns(entries: &[TxnEntry]) -> Bytes {
         out.put_i64(entry.last_stable_offset);
     }
     out.freeze()
+}
+
+/// The seed for the index files of a segment. It contains the checksums of the batches, so that files which a
+/// crash left of other batches with the same base offset are not used.
+pub(crate) fn index_seed(seed: u32, chain: u32) -> u32 {
+    seed ^ chain
 }
 
 #[cfg(test)]

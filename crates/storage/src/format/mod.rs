@@ -14,9 +14,15 @@
 //! | [`proof`] | the chain of checksums that proves the place of a batch |
 //! | [`producer_snapshot`], `epochs` | Kafka's files for producers and for leader epochs |
 //! | [`batch_meta`] | what a stored batch says about its producer and its transaction |
+//! | `identity` | which partition a log belongs to, and the seed of its checksums |
+//! | `listing` | the files of a log, and its topic id |
+//! | `forward_reader` | reads the file of a segment forward |
 
 pub(crate) mod bad_sectors;
 pub mod files;
+pub(crate) mod forward_reader;
+pub(crate) mod identity;
+pub(crate) mod listing;
 pub mod names;
 
 pub(crate) mod log_start;

@@ -113,6 +113,32 @@ pub fn parse_segment_file(name: &str) -> Option<(i64, &str)> {
     Some((digits.parse().ok()?, suffix))
 }
 
+/// Splits `topic-partition`. Returns `None` for other names.
+#[must_use]
+pub fn parse_dir_name(name: &str) -> Option<(String, PartitionIndex)> {
+    if name.ends_with(DELETE_SUFFIX) || name.ends_with(STRAY_SUFFIX) {
+        return None;
+    }
+    let (topic, partition) = name.rsplit_once('-')?;
+    let digits = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
+    if topic.is_empty() || !digits {
+        return None;
+    }
+    Some((topic.to_owned(), PartitionIndex(partition.parse().ok()?)))
+}
+
+/// So much of a topic's name fits into a file name, beside its partition and its id.
+const TOPIC_BYTES_MAX: usize = 200;
+
+pub(crate) fn short_name(topic: &str, partition: PartitionIndex) -> String {
+    log_dir(topic.get(..TOPIC_BYTES_MAX).unwrap_or(topic), partition)
+}
+
+/// The name under which `known-logs` has the log with this directory.
+pub(crate) fn short_name_of(dir_name: &str) -> Option<String> {
+    parse_dir_name(dir_name).map(|(topic, partition)| short_name(&topic, partition))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

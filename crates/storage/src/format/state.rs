@@ -17,11 +17,9 @@ use types::{
     TimestampMs, Uuid,
 };
 
-use crate::config::LogIdentity;
-use crate::format::index::BuilderMark;
+use crate::format::identity::LogIdentity;
+use crate::format::index::{BuilderMark, IndexBuilder};
 use crate::format::proof::Waypoint;
-use crate::upkeep::ages::Ages;
-use crate::write::tail::Place;
 
 /// A position between two batches of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -483,6 +481,47 @@ impl CleanMarker {
             unstable,
             claims,
         })
+    }
+}
+
+/// A position, with the state of the segment's indexes there, so that the log can be rolled back to
+/// it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Place {
+    pub mark: Mark,
+    pub index: BuilderMark,
+}
+
+impl Place {
+    /// The start of the segment with the first offset `base`. `seed` is the identity of the log.
+    #[must_use]
+    pub fn segment_start(base: i64, seed: u32) -> Place {
+        let index = IndexBuilder::new(base, seed, 0).mark();
+        let mark = Mark {
+            offset: NextOffset(base),
+            segment: base,
+            position: 0,
+            chain: index.chain,
+        };
+        Place { mark, index }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ages {
+    /// See [`partition::Replica::expired_end`].
+    pub expired_end: NextOffset,
+    /// The oldest first. Each has its age in milliseconds.
+    pub marks: Vec<(AgeMark, i64)>,
+}
+
+impl Ages {
+    /// Later batches will be new ones.
+    pub(crate) fn truncate(&mut self, end: NextOffset) {
+        self.expired_end = self.expired_end.min(end);
+        for (mark, _) in &mut self.marks {
+            mark.end = mark.end.min(end);
+        }
     }
 }
 

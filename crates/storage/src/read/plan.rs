@@ -9,9 +9,12 @@ use records::{BatchHeader, HEADER_SIZE};
 use types::{NextOffset, Offset, knob};
 
 use crate::error::ReadError;
-use crate::log::{Health, Log};
-use crate::read::read_ahead::{PIECE_BYTES_MAX, ReadAhead};
+use crate::read::Reads;
+use crate::read::read_ahead::ReadAhead;
 use crate::read::segment_plan::{FilePlan, SegmentPlan};
+use crate::segment::read_history::PIECE_BYTES_MAX;
+use crate::write::schedule::Health;
+use crate::write::tail::Rest;
 
 /// The largest read from a file, unless a single batch is larger.
 const READ_BYTES_MAX: usize = 8 << 20;
@@ -20,15 +23,6 @@ pub struct ReadPlan<D: Disk> {
     kind: Kind<D>,
     size_hint: usize,
     rest: Option<Rest>,
-}
-
-/// Why a read leaves batches that its reader may have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rest {
-    /// They do not fit into so many bytes.
-    BeyondLimit(usize),
-    /// A read ends at the end of a segment, or of what its file has.
-    Elsewhere,
 }
 
 enum Kind<D: Disk> {
@@ -71,7 +65,7 @@ impl ReadResult {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Reads<'_, D> {
     /// Plans a read of whole batches, from the one that contains `from` up to `max` (the high
     /// watermark, the last stable offset or the end of the log). Returns as many as fit into
     /// `max_bytes`, with `min_one` at least one of any size. A read ends at the end of a segment.
@@ -87,11 +81,11 @@ impl<D: Disk> Log<D> {
         max_bytes: usize,
         min_one: bool,
     ) -> Result<ReadPlan<D>, ReadError> {
-        if self.health() == Health::Offline {
+        if self.contents.health == Health::Offline {
             return Err(ReadError::Offline);
         }
-        let end = self.log_end_offset();
-        let start = self.start.offset();
+        let end = self.contents.end();
+        let start = self.contents.start.offset();
         if from < start || from.0 > end.0 {
             return Err(ReadError::OutOfRange {
                 offset: from,
@@ -100,14 +94,14 @@ impl<D: Disk> Log<D> {
             });
         }
         let max = max.min(end);
-        let max = self.damage.readable_to(from, max)?;
+        let max = self.contents.damage.readable_to(from, max)?;
         if !from.is_before(max) {
             return Ok(ReadPlan::memory(Vec::new(), None));
         }
-        if let Some((chunks, rest)) = self.tail.read(from, max, max_bytes, min_one) {
+        if let Some((chunks, rest)) = self.contents.tail.read(from, max, max_bytes, min_one) {
             return Ok(ReadPlan::memory(chunks, rest));
         }
-        let next = self.segments.first_offset(self.segments.number_of(from));
+        let next = (self.contents.segments).first_offset(self.contents.segments.number_of(from));
         if from < next {
             // There is a gap after compaction.
             return self.read(next, max, max_bytes, min_one);
@@ -147,7 +141,10 @@ impl<D: Disk> Log<D> {
             source: self.local_source(from, max_bytes),
             from,
             max,
-            ends_at_damage: self.faulty().iter().any(|it| it.from == max.position()),
+            ends_at_damage: (self.contents.damage)
+                .ranges()
+                .iter()
+                .any(|it| it.from == max.position()),
             max_bytes,
             min_one,
         }

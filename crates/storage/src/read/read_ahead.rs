@@ -9,7 +9,7 @@
 //! read a second time goes through the page cache, so that further readers spare the disk. That also
 //! holds for reads that are not made ahead. If many reads are repeated, the first reader uses it, too.
 //!
-//! Nothing is read ahead for a reader that jumps around ([`crate::read::read_history`]).
+//! Nothing is read ahead for a reader that jumps around ([`crate::segment::read_history`]).
 //!
 //! A consumer of many files would need too many pieces. Its next reads are *prepared* instead: each
 //! starts early, exactly as it was planned, and serves one reader.
@@ -17,7 +17,7 @@
 //! If a piece is not there yet, its reader waits for it. If reading it failed, or if there was no
 //! memory for it, the reader reads the file itself.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
 use env::{Disk, OpenMode};
@@ -29,13 +29,10 @@ use types::{NextOffset, Offset, sometimes};
 use crate::error::ReadError;
 use crate::format::index::{SegmentIndex, Span};
 use crate::read::segment_plan::{Checked, FilePlan};
-use crate::segment::ReadFile;
+use crate::segment::read_history::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX};
 use crate::segment::source::SegmentSource;
+use crate::segment::{ReadFile, lock};
 
-/// The largest size of a piece.
-pub(crate) const PIECE_BYTES_MAX: u32 = 1 << 20;
-/// How far to read ahead of a reader.
-pub(crate) const AHEAD_BYTES_MAX: usize = 4 << 20;
 /// Four reads are prepared for each reader until all pieces have this much memory. Then only one is.
 const DEEP_BYTES_MAX: usize = 32 << 20;
 /// How many pieces to keep after they were read, for other readers.
@@ -386,10 +383,6 @@ fn mode_for<D: Disk>(plan: &FilePlan<D>, number: u32, from: Offset) -> OpenMode 
 /// Polls it once, so that the disk starts to work.
 fn start(reading: Reading) {
     let _ = reading.now_or_never();
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Removes the oldest piece that was read.

@@ -12,9 +12,9 @@ use types::{NextOffset, Offset, sometimes};
 use crate::error::ReadError;
 use crate::format::index::{SegmentIndex, Span, interval_at};
 use crate::format::state::SegmentRow;
-use crate::read::read_ahead::lock;
 use crate::read::selection::Wanted;
 use crate::segment::local::LocalSource;
+use crate::segment::lock;
 use crate::segment::source::{Layout, SegmentSource, SourceError};
 
 #[derive(Clone)]

@@ -15,10 +15,11 @@ use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, knob};
 
 use crate::error::ReadError;
 use crate::format::index::SegmentIndex;
-use crate::log::{Health, Log};
+use crate::read::Reads;
 use crate::read::plan::{ReadPlan, ReadResult};
 use crate::read::segment_plan::{FilePlan, SegmentPlan};
 use crate::segment::source::SegmentSource;
+use crate::write::schedule::Health;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
@@ -155,7 +156,7 @@ const FIRST_STEP: usize = 32 << 10;
 /// The size of further reads.
 const STEP: usize = 256 << 10;
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Reads<'_, D> {
     /// Searches the first record before `max` whose timestamp is `target` or later. At most
     /// `decompressed_max` bytes are decompressed at once.
     ///
@@ -167,7 +168,7 @@ impl<D: Disk> Log<D> {
         max: NextOffset,
         decompressed_max: usize,
     ) -> Result<TimePlan<D>, ReadError> {
-        if self.health() == Health::Offline {
+        if self.contents.health == Health::Offline {
             return Err(ReadError::Offline);
         }
         Ok(self.time_plan(Goal::Since(target), max, decompressed_max, |_| true))
@@ -181,11 +182,11 @@ impl<D: Disk> Log<D> {
         decompressed_max: usize,
         wanted: impl Fn(i64) -> bool,
     ) -> TimePlan<D> {
-        let (target, max) = (goal.time(), max.min(self.log_end_offset()));
-        let written = self.progress.written().mark;
-        let log_start = self.start.offset();
+        let (target, max) = (goal.time(), max.min(self.contents.end()));
+        let written = self.contents.progress.written().mark;
+        let log_start = self.contents.start.offset();
         let mut files = Vec::new();
-        for row in self.segments.rows() {
+        for row in self.contents.segments.rows() {
             let from = Offset(row.base).max(log_start);
             let wanted = wanted(row.base)
                 && row.max_timestamp >= target.0
@@ -202,7 +203,7 @@ impl<D: Disk> Log<D> {
                 ));
             }
         }
-        let active = self.segments.active();
+        let active = self.contents.segments.active();
         let from = Offset(active.base()).max(log_start);
         if wanted(active.base())
             && active.builder().max_timestamp() >= target.0
@@ -222,7 +223,7 @@ impl<D: Disk> Log<D> {
         let mut at = written.offset.position().max(log_start);
         while at.is_before(max) {
             // A read ends at the end of a segment.
-            let Some((chunks, _)) = self.tail.read(at, max, usize::MAX, true) else {
+            let Some((chunks, _)) = self.contents.tail.read(at, max, usize::MAX, true) else {
                 break;
             };
             let chunk = join(ReadResult { bytes: 0, chunks });
@@ -230,7 +231,7 @@ impl<D: Disk> Log<D> {
                 break;
             };
             at = end.header().next_offset().position();
-            let row = self.segments.rows().find(|row| row.next >= at.0);
+            let row = self.contents.segments.rows().find(|row| row.next >= at.0);
             if wanted(row.map_or(active.base(), |row| row.base)) {
                 memory.push(chunk);
             }
@@ -248,21 +249,21 @@ impl<D: Disk> Log<D> {
     /// Searches the record before `max` with the largest timestamp.
     ///
     /// # Errors
-    /// As for [`Log::read`].
+    /// As for [`Reads::read`].
     pub fn offset_of_max_timestamp(
         &self,
         max: NextOffset,
         decompressed_max: usize,
     ) -> Result<MaxTimePlan<D>, ReadError> {
-        let closed = self.segments.rows();
+        let closed = self.contents.segments.rows();
         let closed = closed.map(|row| (row.base, row.max_timestamp, row.max_timestamp_offset));
-        let active = self.segments.active();
+        let active = self.contents.segments.active();
         let builder = active.builder();
         let (timestamp, offset) = (builder.max_timestamp(), builder.max_timestamp_offset());
         let all = closed.chain(std::iter::once((active.base(), timestamp, offset)));
         let (whole, cut): (Vec<_>, Vec<_>) = all
             .filter(|(_, timestamp, _)| *timestamp >= 0)
-            .partition(|(base, _, _)| *base >= self.start.offset().0);
+            .partition(|(base, _, _)| *base >= self.contents.start.offset().0);
         let (whole, unfinished): (Vec<_>, Vec<_>) = whole
             .into_iter()
             .partition(|(_, _, last)| Offset(*last).is_before(max));
@@ -270,17 +271,17 @@ impl<D: Disk> Log<D> {
         let best = whole
             .into_iter()
             .reduce(|best, next| if next.1 > best.1 { next } else { best });
-        let read = best.map(|(_, _, last)| self.read(Offset(last), self.log_end_offset(), 1, true));
+        let read = best.map(|(_, _, last)| self.read(Offset(last), self.contents.end(), 1, true));
         let scan = |goal, wanted: &dyn Fn(i64) -> bool| {
             self.time_plan(goal, max, decompressed_max, wanted)
         };
         let everything = Goal::Since(TimestampMs(0));
         // The time index can name a batch that compaction has emptied.
-        let cut_goal = |base| match base < self.compacted.gaps_to().0 {
+        let cut_goal = |base| match base < self.gaps_to.0 {
             true => everything,
             false => Goal::Latest,
         };
-        let may_be_empty = best.is_some_and(|(_, _, last)| last < self.compacted.gaps_to().0);
+        let may_be_empty = best.is_some_and(|(_, _, last)| last < self.gaps_to.0);
         Ok(MaxTimePlan {
             read: read.transpose()?,
             cut: cut

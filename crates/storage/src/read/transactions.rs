@@ -11,13 +11,13 @@
 //! is the start of the oldest open transaction.
 
 use env::Disk;
-use partition::{AbortedTransaction, ProducerState};
+use partition::AbortedTransaction;
 use types::{NextOffset, Offset};
 
 use crate::error::ReadError;
 use crate::format::index::TxnEntry;
 use crate::format::state::FaultyRange;
-use crate::log::Log;
+use crate::read::Reads;
 use crate::read::plan::ReadResult;
 use crate::read::segment_plan::FilePlan;
 use crate::segment::IndexCell;
@@ -34,12 +34,6 @@ impl From<AbortedTransaction> for TxnEntry {
     }
 }
 
-/// The first offset of the open transactions, or `base`.
-pub(crate) fn unstable(producers: &ProducerState, base: i64) -> i64 {
-    let mut open = producers.open_transactions();
-    open.next().map_or(base, |(first, _)| first.0)
-}
-
 /// Finds the aborted transactions for a read. It runs outside the log's task.
 pub struct AbortedPlan<D: Disk> {
     from: Offset,
@@ -48,7 +42,7 @@ pub struct AbortedPlan<D: Disk> {
     active: Vec<TxnEntry>,
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Reads<'_, D> {
     /// Finds the aborted transactions with records from `from` on and before `upto`.
     #[must_use]
     pub fn aborted_between(&self, from: Offset, upto: NextOffset) -> AbortedPlan<D> {
@@ -58,8 +52,8 @@ impl<D: Disk> Log<D> {
             closed: Vec::new(),
             active: Vec::new(),
         };
-        let first = self.segments.number_of(from);
-        for segment in &self.segments.closed()[first..] {
+        let first = self.contents.segments.number_of(from);
+        for segment in &self.contents.segments.closed()[first..] {
             let row = segment.row();
             if row.base > from.0 && row.unstable >= upto.0 {
                 return plan;
@@ -71,7 +65,7 @@ impl<D: Disk> Log<D> {
                 plan.closed.push(self.file_plan(at, upto, 0, true));
             }
         }
-        let entries = &self.segments.active().builder().index().txns;
+        let entries = &self.contents.segments.active().builder().index().txns;
         plan.active = overlapping(entries, from, upto).collect();
         plan
     }

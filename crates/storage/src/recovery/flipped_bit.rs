@@ -11,11 +11,11 @@ use records::layout::verify_crc;
 
 use crate::error::StorageError;
 use crate::format::claims::{Claim, SECTOR, SectorState};
+use crate::format::forward_reader::ForwardReader;
 use crate::format::{files, index, names};
-use crate::log::Log;
-use crate::segment::forward_reader::ForwardReader;
+use crate::recovery::Recovery;
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Recovery<'_, D> {
     /// Returns whether it has changed the segment, which `source` reads. Then the sync of `claim` is complete.
     pub(crate) async fn restore_flipped_bit(
         &self,

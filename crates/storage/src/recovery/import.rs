@@ -10,19 +10,20 @@ use crate::error::StorageError;
 use crate::format::claims::{Claim, Claims};
 use crate::format::epoch_note::EpochNote;
 use crate::format::index::seed_of_tags;
+use crate::format::listing::{Listing, list};
 use crate::format::log_start::LogStart;
 use crate::format::names::{self, segment_file};
 use crate::format::proof::Waypoint;
 use crate::format::state::{FaultyRange, Mark};
-use crate::log::Log;
+use crate::recovery::Recovery;
 use crate::recovery::expectation::{Expectation, Trust};
-use crate::recovery::listing::{Listing, list};
 use crate::recovery::scan::damage;
+use crate::upkeep::Maintenance;
 use crate::upkeep::compaction::Compacted;
 use crate::upkeep::snapshots::Snapshots;
 use crate::write::journal::first_claim;
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Recovery<'_, D> {
     pub(crate) async fn import(
         &mut self,
         listing: &Listing,
@@ -47,8 +48,9 @@ impl<D: Disk> Log<D> {
         let claim = claim.filter(|_| outdated.is_none());
         // Without a segment, the log is empty.
         let start = listing.segments.first().copied().unwrap_or(log_start.0);
-        self.start = LogStart::new(Offset(start));
-        self.start_at(self.segment_start(start), Bytes::new());
+        self.contents.start = LogStart::new(Offset(start));
+        self.contents
+            .start_at(self.contents.segment_start(start), Bytes::new());
         let mut state = self
             .rebuild_state(
                 listing,
@@ -59,10 +61,9 @@ impl<D: Disk> Log<D> {
                 alarms,
             )
             .await?;
-        self.segments
-            .set_active(self.new_active(start, &state, now));
+        (self.contents.segments).set_active(self.contents.new_active(start, &state, now));
         for (i, base) in listing.segments.iter().copied().enumerate() {
-            if NextOffset(base) < self.log_end_offset() {
+            if NextOffset(base) < self.contents.end() {
                 let path = self.dir.segment_file(base, names::LOG);
                 return Err(StorageError::damaged(
                     &path,
@@ -71,9 +72,9 @@ impl<D: Disk> Log<D> {
             }
             let last = i + 1 == listing.segments.len();
             if last {
-                self.keep_snapshot(base, &state);
+                self.upkeep.keep_snapshot(self.contents, base, &state);
                 // Offsets are never used twice, even if the log ends before its start.
-                self.start = LogStart::new(log_start);
+                self.contents.start = LogStart::new(log_start);
             }
             // The segment of the claim has no file until its first write.
             let claimed = claim.map(|it| it.intended.segment).filter(|it| *it > base);
@@ -90,14 +91,14 @@ impl<D: Disk> Log<D> {
             let end_min = claimed.or(outdated.map(|end| end.offset.0.max(base)));
             let reached = Mark {
                 offset: NextOffset(end_min.filter(|_| last).unwrap_or(base)),
-                ..self.segment_start(base).mark
+                ..self.contents.segment_start(base).mark
             };
             let expected = Expectation {
                 base,
                 log_start,
                 seed: self.dir.seed(),
-                is_metadata: self.identity().is_metadata(),
-                interval: self.config.index_interval_bytes,
+                is_metadata: self.dir.identity().is_metadata(),
+                interval: self.contents.config.index_interval_bytes,
                 claims: &Claims::Damaged,
                 recovery: claim.map_or(reached, |it| it.intended),
                 epoch: (state.epochs.latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
@@ -113,30 +114,30 @@ impl<D: Disk> Log<D> {
             };
             (state, _) = self.recover_segment(&expected, state, now, alarms).await?;
             let next = listing.segments.get(i + 1).map(|base| NextOffset(*base));
-            let end = self.log_end_offset();
+            let end = self.contents.end();
             if let Some(next) = next.filter(|next| *next > gaps_to && end < *next) {
                 let (from, to) = (end.position(), next);
                 let path = self.dir.segment_file(base, names::LOG);
                 let range = FaultyRange { from, to };
                 alarms.push(damage(&range, &format!("{} ends early", path.display())));
-                self.damage.add(range);
+                self.contents.damage.add(range);
             }
-            if !last && self.tail.mark().position > 0 {
-                let size = self.tail.mark().position;
-                self.close_active(&state, now);
-                self.segments.closed_on_disk(1);
+            if !last && self.contents.tail.mark().position > 0 {
+                let size = self.contents.tail.mark().position;
+                self.contents.close_active(&state, now);
+                self.contents.segments.closed_on_disk(1);
                 let path = self.dir.segment_file(base, names::LOG);
                 self.trim(&path, size).await?;
-                self.write_index(base).await?;
+                self.contents.write_index(base).await?;
             }
         }
-        let gaps_to = gaps_to.min(self.log_end_offset());
-        self.compacted = Compacted::new(Offset(0), gaps_to);
+        let gaps_to = gaps_to.min(self.contents.end());
+        self.upkeep.compacted = Compacted::new(Offset(0), gaps_to);
         // The segments before the start stay until the snapshot is written. Then retention deletes them.
-        self.start = LogStart::new(Offset(start));
-        self.move_start(log_start);
+        self.contents.start = LogStart::new(Offset(start));
+        self.maintenance().move_start(log_start);
         if !listing.segments.is_empty() {
-            tracing::info!(dir = %self.dir().display(), segments = listing.segments.len(),
+            tracing::info!(dir = %self.dir.path().display(), segments = listing.segments.len(),
                 log_start = log_start.0, "took a log over that has no state");
         }
         self.finish_recovery(last_claim, claims, &state.epochs)
@@ -152,12 +153,22 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), StorageError> {
         let first = NextOffset(listing.segments.first().copied().unwrap_or(0));
         if first > NextOffset(0) && (listing.claims || listing.state) {
-            self.snapshots =
+            self.upkeep.snapshots =
                 Snapshots::new(listing.snapshots.iter().copied().map(NextOffset).collect());
-            self.save_deleted_producers(first, first).await?;
-            listing.snapshots = list(self.dir.disk(), self.dir()).await?.snapshots;
+            self.upkeep
+                .save_deleted_producers(self.contents, first, first)
+                .await?;
+            listing.snapshots = list(self.dir.disk(), self.dir.path()).await?.snapshots;
         }
         Ok(())
+    }
+
+    fn maintenance(&mut self) -> Maintenance<'_, D> {
+        Maintenance {
+            contents: self.contents,
+            upkeep: self.upkeep,
+            schedule: self.schedule,
+        }
     }
 
     /// The stored values of a segment's chain. `claim` is the last claim, if it is for this segment.
@@ -174,7 +185,7 @@ impl<D: Disk> Log<D> {
             Err(error) if error.is_starved() => return Err(error),
             read => read.ok().flatten(),
         };
-        let position = u32::try_from(self.source(base).await?.len()).unwrap_or(u32::MAX);
+        let position = u32::try_from(self.contents.source(base).await?.len()).unwrap_or(u32::MAX);
         let seed = tags
             .and_then(|tags| seed_of_tags(&tags))
             .filter(|_| position > 0);

@@ -12,47 +12,36 @@
 //! is read (`import`).
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
 use bytes::Bytes;
 use env::{Disk, File, IoClass, OpenOptions, SyncKind, Wall};
 use partition::{EpochCache, LogState};
-use records::BatchHeader;
-use records::layout;
+use records::{BatchHeader, layout};
 use types::{LeaderEpoch, NextOffset, Offset, Uuid, sometimes};
 
-use crate::config::{LogConfig, LogIdentity};
-use crate::dirs::directory::Directory;
+use crate::contents::Contents;
 use crate::error::StorageError;
-use crate::format::checkpoint::Checkpoints;
+use crate::format::checkpoint::Checkpoint;
 use crate::format::claims::{Claim, Claims};
 use crate::format::epoch_note::EpochNote;
-use crate::format::epochs;
+use crate::format::files::{self, BLOCK};
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index::{IndexBuilder, SegmentIndex};
+use crate::format::listing::{Listing, list, read_metadata};
 use crate::format::log_start::LogStart;
 use crate::format::names::{self, segment_file};
-use crate::format::state::{CleanMarker, FaultyRange, Mark, StateFile};
-use crate::format::{bad_sectors, files};
-use crate::log::{Health, Log};
+use crate::format::state::{CleanMarker, FaultyRange, Mark, Place, StateFile};
+use crate::format::{bad_sectors, epochs};
+use crate::recovery::Recovery;
 use crate::recovery::expectation::{Expectation, Trust};
-use crate::recovery::listing::{Listing, list, read_metadata};
 use crate::recovery::producer_recovery::lost_producers;
-use crate::recovery::scan::{Scanned, damage, scan, scan_bad_sectors};
+use crate::recovery::scan::{Scanned, damage, scan, scan_bad_sectors, scan_from};
 use crate::segment::closed_segments::load_index;
 use crate::segment::damage::Damage;
-use crate::segment::forward_reader::ForwardReader;
-use crate::segment::segments::Segments;
 use crate::segment::{Active, SegmentStart};
-use crate::upkeep::Upkeep;
-use crate::upkeep::ages::Aging;
 use crate::upkeep::compaction::Compacted;
-use crate::upkeep::snapshots::Snapshots;
-use crate::write::journal::{Announcer, CLAIMS_SKIPPED, first_claim};
-use crate::write::progress::Progress;
-use crate::write::schedule::WriteSchedule;
-use crate::write::tail::{BLOCK, Place, Tail};
-use crate::write::write_files::WriteFiles;
+use crate::write::journal::{CLAIMS_SKIPPED, first_claim};
 
 /// The result of opening a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,11 +66,11 @@ pub struct Recovered {
 
 impl Recovered {
     /// For a new log.
-    pub(crate) fn of_new_log<D: Disk>(log: &Log<D>) -> Recovered {
+    pub(crate) fn of_new_log<D: Disk>(contents: &Contents<D>) -> Recovered {
         Recovered {
             clean: true,
-            log_start: log.log_start_offset(),
-            log_end: log.log_end_offset(),
+            log_start: contents.start.offset(),
+            log_end: contents.end(),
             high_watermark: None,
             torn_bytes: 0,
             faulty: Vec::new(),
@@ -91,81 +80,37 @@ impl Recovered {
     }
 }
 
-impl<D: Disk> Log<D> {
-    /// Creates the log of a partition in `dir` and makes it durable.
-    ///
-    /// # Errors
-    /// The disk fails, or [`StorageError::Damaged`] if `dir` already has a log.
-    pub async fn create(
-        disk: D,
-        dir: PathBuf,
-        identity: LogIdentity,
-        config: LogConfig,
-        now: Wall,
-    ) -> Result<Log<D>, StorageError> {
-        let dir = Arc::new(Directory::new(disk, dir, identity));
-        Self::create_in(dir, config, now).await
-    }
-
-    pub(crate) async fn create_in(
-        dir: Arc<Directory<D>>,
-        config: LogConfig,
-        now: Wall,
-    ) -> Result<Log<D>, StorageError> {
+impl<D: Disk> Recovery<'_, D> {
+    pub(crate) async fn create(&mut self, now: Wall) -> Result<(), StorageError> {
+        let dir = &self.dir;
         let (disk, path) = (dir.disk(), dir.path());
         let made = disk.create_dir_all(path).await;
         made.map_err(StorageError::io(path))?;
         if !list(disk, path).await?.segments.is_empty() {
             return Err(StorageError::damaged(path, "holds a log already"));
         }
-        let mut log = Log::empty(dir, config, now);
-        log.dir.leave_journal();
-        log.write_metadata().await?;
-        log.write_start().await?;
-        log.reset_claims(first_claim(now), false).await?;
-        log.write_state(&EpochCache::default()).await?;
-        log.dir.sync_parent().await?;
-        Ok(log)
-    }
-
-    /// Opens the log of a partition.
-    ///
-    /// # Errors
-    /// The disk fails, or [`StorageError::Identity`] if the directory belongs to another topic.
-    /// Nothing is lost, and the call can be repeated.
-    pub async fn open(
-        disk: D,
-        dir: PathBuf,
-        identity: LogIdentity,
-        config: LogConfig,
-        now: Wall,
-    ) -> Result<(Log<D>, Recovered), StorageError> {
-        let dir = Arc::new(Directory::new(disk, dir, identity));
-        Self::open_in(dir, config, now).await
-    }
-
-    pub(crate) async fn open_in(
-        dir: Arc<Directory<D>>,
-        config: LogConfig,
-        now: Wall,
-    ) -> Result<(Log<D>, Recovered), StorageError> {
-        Self::open_with(dir, config, Trust::Proof, now).await
+        self.dir.leave_journal();
+        self.write_metadata().await?;
+        self.write_start().await?;
+        self.reset_claims(first_claim(now), false).await?;
+        self.write_state(&EpochCache::default()).await?;
+        self.dir.sync_parent().await?;
+        Ok(())
     }
 
     /// `trust` applies to a log without `log-state`.
-    pub(crate) async fn open_with(
-        dir: Arc<Directory<D>>,
-        config: LogConfig,
+    pub(crate) async fn open(
+        &mut self,
         trust: Trust,
         now: Wall,
-    ) -> Result<(Log<D>, Recovered), StorageError> {
+    ) -> Result<Recovered, StorageError> {
+        let dir = &self.dir;
         dir.settle().await.map_err(|it| it.at(dir.path()))?;
         let mut listing = list(dir.disk(), dir.path()).await?;
         let found_id = read_metadata(dir.disk(), dir.path()).await;
-        let mut log = Log::empty(dir, config, now);
         let mut alarms = Vec::new();
-        let file = log.read_state(&mut alarms).await?;
-        let expected = log.identity().topic_id;
+        let file = self.read_state(&mut alarms).await?;
+        let expected = self.dir.identity().topic_id;
         // `partition.metadata` has no checksum, like in Kafka. So if `log-state` has another id,
         // that one counts.
         let is_ours = (file.as_ref()).is_some_and(|file| file.identity.topic_id == expected);
@@ -184,113 +129,88 @@ impl<D: Disk> Log<D> {
             }
             found => found?,
         };
-        check_identity(log.dir(), found_id, expected)?;
+        check_identity(self.dir.path(), found_id, expected)?;
         for name in &listing.temporary {
             sometimes!(Common: "recovery deletes a temporary file");
-            log.dir.remove(name).await?;
+            self.dir.remove(name).await?;
         }
         if let Some(file) = &file {
-            check_identity(log.dir(), Some(file.identity.topic_id), expected)?;
+            check_identity(self.dir.path(), Some(file.identity.topic_id), expected)?;
         }
         if found_id.is_none() {
-            log.write_metadata().await?;
+            self.write_metadata().await?;
         }
-        log.place_compacted(&listing, file.as_ref()).await?;
+        self.place_compacted(&listing, file.as_ref()).await?;
         if let Some(file) = file.as_ref().filter(|file| file.truncation.is_some()) {
-            log.finish_truncation(&listing, file).await?;
-            listing = list(log.dir.disk(), log.dir()).await?;
+            self.finish_truncation(&listing, file).await?;
+            listing = list(self.dir.disk(), self.dir.path()).await?;
         }
         let floor = file.as_ref().map_or(0, |file| file.claims_floor);
-        let (claims, epoch_note) = log.read_claims(&listing, floor, &mut alarms).await?;
-        let claims = log.replay_journal(file.as_ref(), claims).await?;
+        let (claims, epoch_note) = self.read_claims(&listing, floor, &mut alarms).await?;
+        let claims = self.replay_journal(file.as_ref(), claims).await?;
         let clean_state = match &file {
-            Some(file) => log.open_clean(&listing, file, &claims).await,
+            Some(file) => self.open_clean(&listing, file, &claims).await,
             None => None,
         };
         let clean = clean_state.is_some();
         let (mut state, mut torn_bytes) = (clean_state.unwrap_or_default(), 0);
         if clean {
             sometimes!(Common: "a log opens after a clean stop");
-            log.upkeep.opened_clean();
-            log.checkpoints.opened_clean(log.tail.mark());
-            let active = log.segments.active().base();
-            log.delete_old_segments(&listing, active).await?;
+            self.upkeep.opened_clean();
+            (self.upkeep.checkpoints).opened_clean(self.contents.tail.mark());
+            let active = self.contents.segments.active().base();
+            self.delete_old_segments(&listing, active).await?;
         } else {
             // The directory's own name may not be durable yet.
-            log.dir.sync_parent().await?;
+            self.dir.sync_parent().await?;
             (state, torn_bytes) = match &file {
                 Some(file) => {
-                    log.open_unclean(&listing, file, &claims, &epoch_note, now, &mut alarms)
+                    self.open_unclean(&listing, file, &claims, &epoch_note, now, &mut alarms)
                         .await?
                 }
                 None => {
-                    log.prepare_import(&mut listing).await?;
-                    let imported = log.import(&listing, &claims, trust, now, &mut alarms);
+                    self.prepare_import(&mut listing).await?;
+                    let imported = self.import(&listing, &claims, trust, now, &mut alarms);
                     (imported.await?, 0)
                 }
             };
         }
-        log.dir.leave_journal();
-        log.guess_io_mode();
+        self.dir.leave_journal();
+        self.contents.guess_io_mode();
         // Damage that was found before and was not checked now.
         for range in file.iter().flat_map(|file| &file.faulty) {
             let alarm = damage(range, "found by an earlier start or read");
             let about = |alarm: &str| alarm.split_once(" (").map(|(about, _)| about.to_owned());
-            if log.faulty().contains(range)
+            if self.contents.damage.ranges().contains(range)
                 && !alarms.iter().any(|told| about(told) == about(&alarm))
             {
                 alarms.push(alarm);
             }
         }
-        let lost = log.lost_producers().map(lost_producers);
+        let lost = self
+            .upkeep
+            .lost_producers(self.contents)
+            .map(lost_producers);
         alarms.extend(lost.filter(|it| !alarms.contains(it)));
         let recovered = Recovered {
             clean,
-            log_start: log.start.offset(),
-            log_end: log.log_end_offset(),
-            high_watermark: log.high_watermark,
+            log_start: self.contents.start.offset(),
+            log_end: self.contents.end(),
+            high_watermark: self.upkeep.high_watermark,
             torn_bytes,
-            faulty: log.faulty().to_vec(),
+            faulty: self.contents.damage.ranges().to_vec(),
             state,
             alarms,
         };
         for alarm in &recovered.alarms {
             tracing::error!(event = "log_damaged",
-                dir = %log.dir().display(), "{alarm}");
+                dir = %self.dir.path().display(), "{alarm}");
         }
-        Ok((log, recovered))
-    }
-
-    /// An empty log in memory.
-    fn empty(dir: Arc<Directory<D>>, config: LogConfig, now: Wall) -> Log<D> {
-        let segments = Segments::new(0, dir.seed(), config.index_interval_bytes, now);
-        let place = Place::segment_start(0, dir.seed());
-        Log {
-            dir_for_reads: Arc::new(dir.for_reads()),
-            tail: Tail::new(place, Bytes::new()),
-            dir,
-            config,
-            health: Health::Online,
-            start: LogStart::new(Offset(0)),
-            segments,
-            progress: Progress::new(place, Bytes::new(), 1),
-            epoch_note: EpochNote::default(),
-            damage: Damage::default(),
-            aging: Aging::default(),
-            upkeep: Upkeep::default(),
-            snapshots: Snapshots::default(),
-            checkpoints: Checkpoints::default(),
-            write_files: WriteFiles::new(),
-            schedule: WriteSchedule::default(),
-            announcer: Announcer::default(),
-            compacted: Compacted::default(),
-            high_watermark: None,
-            high_watermark_at_open: None,
-        }
+        Ok(recovered)
     }
 
     async fn write_metadata(&self) -> Result<(), StorageError> {
-        let text = format!("version: 0\ntopic_id: {}", self.identity().topic_id);
+        let text = format!("version: 0\ntopic_id: {}", self.dir.identity().topic_id);
         let text = Bytes::from(text);
         self.dir.replace(names::PARTITION_METADATA, text).await
     }
@@ -342,7 +262,7 @@ impl<D: Disk> Log<D> {
     /// Writes both slots of the claims. Everything in the log is durable. The next numbers start
     /// after `last`. A damaged file is replaced, because a write to a part of an unreadable block fails.
     async fn reset_claims(&mut self, last: u64, is_damaged: bool) -> Result<(), StorageError> {
-        let mark = self.progress.durable();
+        let mark = self.contents.progress.durable();
         let name = self.dir.file(names::CLAIMS);
         let path = match is_damaged {
             true => name.with_extension(names::TEMPORARY),
@@ -352,7 +272,8 @@ impl<D: Disk> Log<D> {
         let file = self.dir.disk().open(&path, OpenOptions::CREATE).await;
         let file = file.map_err(io())?.for_class(IoClass::Background);
         for number in [last + 1, last + 2] {
-            let claim = Claim::confirming(number, mark, self.progress.waypoints_before(mark));
+            let claim =
+                Claim::confirming(number, mark, self.contents.progress.waypoints_before(mark));
             file.write_at(claim.slot_offset(), vec![claim.encode(self.dir.seed())])
                 .await
                 .map_err(io())?;
@@ -362,13 +283,17 @@ impl<D: Disk> Log<D> {
             self.dir.disk().rename(&path, &name).await.map_err(io())?;
             self.dir.sync().await?;
         }
-        self.progress.claimed(last + 2);
+        self.contents.progress.claimed(last + 2);
         Ok(())
     }
 
     /// Replaces `log-state` durably. `epochs` has the leader epochs of the whole log.
     pub(crate) async fn write_state(&mut self, epochs: &EpochCache) -> Result<(), StorageError> {
-        let state = self.state_file(self.progress.durable(), epochs.clone());
+        let state = self.upkeep.state_file(
+            self.contents,
+            self.contents.progress.durable(),
+            epochs.clone(),
+        );
         let state = Bytes::from(state.encode());
         self.dir.replace_durably(names::STATE, state).await?;
         self.upkeep.dir_synced();
@@ -377,13 +302,13 @@ impl<D: Disk> Log<D> {
 
     /// Uses the segments and the other data of `log-state`.
     fn adopt(&mut self, state: &StateFile) {
-        self.start = LogStart::new(state.log_start);
-        self.segments.adopt(&state.segments);
-        self.damage = Damage::new(state);
-        self.aging.ages = state.ages.clone();
-        self.compacted = Compacted::new(state.compacted, state.gaps_to);
-        self.high_watermark = state.high_watermark;
-        self.high_watermark_at_open = state.high_watermark;
+        self.contents.start = LogStart::new(state.log_start);
+        self.contents.segments.adopt(&state.segments);
+        self.contents.damage = Damage::new(state);
+        self.upkeep.aging.ages = state.ages.clone();
+        self.upkeep.compacted = Compacted::new(state.compacted, state.gaps_to);
+        self.upkeep.high_watermark = state.high_watermark;
+        self.upkeep.high_watermark_at_open = state.high_watermark;
     }
 
     /// Opens the log without a scan, if the marker and everything else match.
@@ -450,7 +375,7 @@ impl<D: Disk> Log<D> {
         let builder = IndexBuilder::resume(
             mark.segment,
             self.dir.seed(),
-            self.config.index_interval_bytes,
+            self.contents.config.index_interval_bytes,
             index,
             marker.end.index,
         )?;
@@ -463,11 +388,11 @@ impl<D: Disk> Log<D> {
         };
         let active = Active::new(mark.segment, builder, first_timestamp, created, start);
         let row = active.row(mark);
-        self.segments.set_active(active);
-        self.start_at(marker.end, carry);
+        self.contents.segments.set_active(active);
+        self.contents.start_at(marker.end, carry);
         let waypoints = state.waypoints.iter().copied().chain([mark.into()]);
-        self.progress.set_waypoints(waypoints.collect());
-        self.progress.claimed(marker.claims);
+        self.contents.progress.set_waypoints(waypoints.collect());
+        self.contents.progress.claimed(marker.claims);
         let mut alarms = Vec::new();
         let rebuilt = self.rebuild_state(
             listing,
@@ -479,12 +404,6 @@ impl<D: Disk> Log<D> {
         );
         // New damage needs a full recovery, which reports and stores it.
         rebuilt.await.ok().filter(|_| alarms.is_empty())
-    }
-
-    /// Appends continue at `place`. Everything before is durable.
-    pub(crate) fn start_at(&mut self, place: Place, carry: Bytes) {
-        self.tail = Tail::new(place, carry.clone());
-        self.progress = Progress::new(place, carry, self.progress.last_claim() + 1);
     }
 
     /// Opens the log with a scan. Returns its state and the size of the torn tail.
@@ -504,7 +423,7 @@ impl<D: Disk> Log<D> {
             Err(error) if error.is_starved() => return Err(error),
             Ok(None) | Err(_) => state.gaps_to,
         };
-        self.compacted = Compacted::new(state.compacted, gaps_to);
+        self.upkeep.compacted = Compacted::new(state.compacted, gaps_to);
         let base = state.recovery.segment;
         self.check_closed_segments(listing, state, alarms).await?;
         for stray in listing.segments.iter().filter(|segment| **segment > base) {
@@ -530,20 +449,20 @@ impl<D: Disk> Log<D> {
         );
         let before = before.await?;
         if base > 0 || self.dir.has_room_for_files() {
-            self.keep_snapshot(base, &before);
+            self.upkeep.keep_snapshot(self.contents, base, &before);
         }
         let expected = Expectation {
             base,
             log_start: state.log_start,
             seed: self.dir.seed(),
-            is_metadata: self.identity().is_metadata(),
-            interval: self.config.index_interval_bytes,
+            is_metadata: self.dir.identity().is_metadata(),
+            interval: self.contents.config.index_interval_bytes,
             claims,
             recovery: state.recovery,
             epoch: epoch.unwrap_or(LeaderEpoch::NONE),
-            epoch_max: self.config.leader_epoch_max,
+            epoch_max: self.contents.config.leader_epoch_max,
             epoch_note,
-            expired_end: self.expired_end(),
+            expired_end: self.upkeep.aging.ages.expired_end,
             dense: NextOffset(base) >= gaps_to,
             next_base: None,
             waypoints: &state.waypoints,
@@ -572,7 +491,7 @@ impl<D: Disk> Log<D> {
         let base = expected.base;
         let path = self.dir.segment_file(base, names::LOG);
         let start = SegmentStart::new(base, &before);
-        let mut source = self.source(base).await?;
+        let mut source = self.contents.source(base).await?;
         let (scanned, builder) = self.scan_segment(&mut source, expected, before).await?;
         alarms.extend(scanned.alarms(&path));
         let torn = (scanned.torn).map_or(0, |at| source.len().saturating_sub(u64::from(at)));
@@ -602,31 +521,16 @@ impl<D: Disk> Log<D> {
             && *at < claim.intended.position
             && Box::pin(self.restore_flipped_bit(source, claim)).await?
         {
-            *source = self.source(expected.base).await?;
+            *source = self.contents.source(expected.base).await?;
             scanned = scan(source, expected, before.clone()).await;
         }
         // Without the claims, nothing says how many offsets an unreadable end has used.
-        let is_bounded = *expected.claims != Claims::Damaged || self.config.accepts_unreadable_end;
+        let is_bounded =
+            *expected.claims != Claims::Damaged || self.contents.config.accepts_unreadable_end;
         if scanned.is_err() && is_bounded && bad_sectors::disk_reads(self.dir.disk(), &path).await {
             scanned = Box::pin(scan_bad_sectors(source, expected, before)).await;
         }
         scanned.map_err(StorageError::io(&path))
-    }
-
-    /// Opens the file of a segment for reading, with direct I/O if possible, because the page cache
-    /// can be wrong after a failed sync.
-    pub(crate) async fn source(&self, base: i64) -> Result<ForwardReader<D>, StorageError> {
-        let path = self.dir.segment_file(base, names::LOG);
-        match files::open_direct(self.dir.disk(), &path).await {
-            Ok(file) => {
-                let len = file.len().await.map_err(StorageError::io(&path))?;
-                Ok(ForwardReader::new(Some(file), len, IoClass::Read))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Ok(ForwardReader::new(None, 0, IoClass::Read))
-            }
-            Err(error) => Err(StorageError::io(&path)(error)),
-        }
     }
 
     /// Cuts off the torn tail and syncs the rest.
@@ -669,21 +573,23 @@ impl<D: Disk> Log<D> {
     ) -> Result<LogState, StorageError> {
         let (base, index) = (active.base(), active.builder().mark());
         for (range, _) in &scanned.faulty {
-            let from = range.from.max(self.start.offset());
-            self.damage.add(FaultyRange { from, to: range.to });
+            let from = range.from.max(self.contents.start.offset());
+            self.contents.damage.add(FaultyRange { from, to: range.to });
         }
         let mut state = scanned.state;
-        state.epochs.truncate_from_start(self.start.offset());
+        state
+            .epochs
+            .truncate_from_start(self.contents.start.offset());
         let mark = Mark {
             offset: scanned.end,
             segment: base,
             position: scanned.position,
             chain: index.chain,
         };
-        self.segments.set_active(active);
+        self.contents.segments.set_active(active);
         // Missing records before the start of the log do not matter, but offsets must not be used
         // twice.
-        let end = scanned.end.max(self.start.offset().end_before());
+        let end = scanned.end.max(self.contents.start.offset().end_before());
         if end > scanned.end {
             sometimes!(Rare: "recovery ends before the log start");
             state.producers.skip_deleted_batches();
@@ -691,12 +597,13 @@ impl<D: Disk> Log<D> {
         if end > scanned.end || !scanned.faulty.is_empty() {
             // Keep the damaged segment unchanged, and append to a new one. Write its index, because
             // only its tags prove the batches around the damage.
-            let next = self.new_active(end.0, &state, now);
-            self.segments.roll(mark, next, now);
-            self.segments.closed_on_disk(1);
-            self.write_index(base).await?;
-            self.keep_snapshot(end.0, &state);
-            self.start_at(self.segment_start(end.0), Bytes::new());
+            let next = self.contents.new_active(end.0, &state, now);
+            self.contents.segments.roll(mark, next, now);
+            self.contents.segments.closed_on_disk(1);
+            self.contents.write_index(base).await?;
+            self.upkeep.keep_snapshot(self.contents, end.0, &state);
+            self.contents
+                .start_at(self.contents.segment_start(end.0), Bytes::new());
             return Ok(state);
         }
         let mut carry = Bytes::new();
@@ -708,8 +615,8 @@ impl<D: Disk> Log<D> {
                 .await
                 .map_err(StorageError::io(&path))?;
         }
-        self.start_at(Place { mark, index }, carry);
-        self.progress.set_waypoints(scanned.waypoints);
+        self.contents.start_at(Place { mark, index }, carry);
+        self.contents.progress.set_waypoints(scanned.waypoints);
         Ok(state)
     }
 
@@ -721,17 +628,17 @@ impl<D: Disk> Log<D> {
         claims: &Claims,
         epochs: &EpochCache,
     ) -> Result<(), StorageError> {
-        let end = self.log_end_offset();
-        self.aging.ages.truncate(end);
+        let end = self.contents.end();
+        self.upkeep.aging.ages.truncate(end);
         let last_claim = last_claim + CLAIMS_SKIPPED;
-        if !self.has_checkpoint() {
+        if !self.upkeep.checkpoints.has_checkpoint() {
             self.dir.remove(names::CHECKPOINT).await?;
         }
         // Sync the names of the files, too, because this may not have happened before.
         self.dir.sync().await?;
-        if !self.faulty().is_empty() {
+        if !self.contents.damage.ranges().is_empty() {
             // The old claims showed the damage, so they stay until `log-state` has it.
-            self.progress.claimed(last_claim);
+            self.contents.progress.claimed(last_claim);
             self.write_state(epochs).await?;
         }
         self.reset_claims(last_claim, *claims == Claims::Damaged)
@@ -746,6 +653,39 @@ impl<D: Disk> Log<D> {
         }
         self.write_state(epochs).await?;
         self.write_start().await
+    }
+
+    /// Scans the active segment from the checkpoint on. `None` if it must be read from its start.
+    pub(crate) async fn scan_from_checkpoint(
+        &mut self,
+        source: &mut ForwardReader<D>,
+        expected: &Expectation<'_>,
+    ) -> Option<(Scanned, IndexBuilder)> {
+        if !expected.has_checkpoint || !self.contents.damage.ranges().is_empty() {
+            return None;
+        }
+        let bytes = self.dir.read(names::CHECKPOINT).await.ok()??;
+        let (seed, interval) = (self.dir.seed(), self.contents.config.index_interval_bytes);
+        let decoded = self.dir.compute(bytes.len(), move || {
+            Checkpoint::decode(&bytes, seed, interval)
+        });
+        let checkpoint = decoded.await?;
+        let mark = checkpoint.mark;
+        let (end, len) = (u64::from(mark.position), mark.position % BLOCK);
+        if !expected.can_prove(mark) || source.len() < end {
+            return None;
+        }
+        let block = source.bytes(end - u64::from(len), len as usize).await;
+        if records::crc32c(&block.ok()?) != checkpoint.block_crc {
+            return None;
+        }
+        let (scanned, builder) = scan_from(source, expected, checkpoint).await.ok()?;
+        // If the first stretch is torn, nothing has proven the checkpoint.
+        if !scanned.faulty.is_empty() || scanned.torn == Some(mark.position) {
+            return None;
+        }
+        self.upkeep.checkpoints.used(mark);
+        Some((scanned, builder))
     }
 }
 

@@ -19,12 +19,12 @@ use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, sometimes};
 
 use crate::format::batch_meta;
 use crate::format::checkpoint::Checkpoint;
+use crate::format::forward_reader::{ForwardReader, is_zero};
 use crate::format::index::{self, BuilderMark, IndexBuilder};
 use crate::format::proof::{Waypoint, Waypoints};
 use crate::format::state::FaultyRange;
 use crate::recovery::expectation::{Expectation, Trust};
 use crate::recovery::torn_tail::{Claimed, Found, Verdict, verdict};
-use crate::segment::forward_reader::{ForwardReader, is_zero};
 
 /// The result of a scan, without the index.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ pub(crate) async fn scan<D: Disk>(
     expected: &Expectation<'_>,
     state: LogState,
 ) -> io::Result<(Scanned, IndexBuilder)> {
-    let start = Checkpoint::at_start(expected, state);
+    let start = Checkpoint::at_start(expected.base, expected.seed, expected.interval, state);
     scan_from(source, expected, start).await
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn scan_bad_sectors<D: Disk>(
     expected: &Expectation<'_>,
     state: LogState,
 ) -> io::Result<(Scanned, IndexBuilder)> {
-    let start = Checkpoint::at_start(expected, state);
+    let start = Checkpoint::at_start(expected.base, expected.seed, expected.interval, state);
     scan_with(source, expected, start, Found::Invalid).await
 }
 

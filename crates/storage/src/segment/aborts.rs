@@ -12,13 +12,13 @@ use partition::{AbortedTransaction, BatchMeta, Control, Marker, ProducerState};
 use records::BatchHeader;
 use types::{NextOffset, Offset};
 
-use crate::dirs::directory::Directory;
 use crate::error::StorageError;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index::{self, SegmentIndex, decode_txns, seed_of_tags, txns_crc_of_tags};
 use crate::format::names;
 use crate::format::state::{FaultyRange, SegmentRow};
 use crate::segment::closed_segments::each_batch;
-use crate::segment::forward_reader::ForwardReader;
+use crate::write::directory::Directory;
 
 #[derive(Default)]
 pub(crate) struct AbortSearch {

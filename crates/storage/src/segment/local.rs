@@ -5,31 +5,28 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use env::{Disk, File, IoClass, OpenMode, OpenOptions};
-use types::{NextOffset, Offset};
+use types::NextOffset;
 
-use crate::dirs::directory::Directory;
-use crate::error::ReadError;
+use crate::error::{ReadError, is_starved};
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index::SegmentIndex;
 use crate::format::state::SegmentRow;
 use crate::format::{bad_sectors, names};
-use crate::log::Log;
-use crate::read::read_ahead::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX, lock};
-use crate::read::read_history::ReadHistory;
 use crate::segment::aborts::{AbortSearch, confirm_aborts};
 use crate::segment::closed_segments::{build_index, load_index};
-use crate::segment::forward_reader::ForwardReader;
+use crate::segment::read_history::ReadHistory;
 use crate::segment::source::{Layout, SegmentSource, SourceError};
-use crate::segment::{FileCell, IndexCell, Replaced};
-use crate::write::failure::is_starved;
+use crate::segment::{FileCell, IndexCell, Replaced, lock};
+use crate::write::directory::Directory;
 
 /// The files of one segment. Read-ahead serves only this source, and uses the public fields.
 #[derive(Clone)]
 pub(crate) struct LocalSource<D: Disk> {
-    layout: Layout,
+    pub(crate) layout: Layout,
     pub(crate) dir: Arc<Directory<D>>,
     pub(crate) file: FileCell<D>,
     pub(crate) mode: OpenMode,
@@ -37,90 +34,11 @@ pub(crate) struct LocalSource<D: Disk> {
     pub(crate) direct_end: NextOffset,
     /// The size of the whole segment.
     pub(crate) total: u32,
-    replaced: Replaced,
+    pub(crate) replaced: Replaced,
     /// The indexes, which the first read loads. For the active segment, only the needed part.
-    index: IndexCell,
+    pub(crate) index: IndexCell,
     /// The earlier segments that are needed to rebuild the index.
-    before: Box<[SegmentRow]>,
-}
-
-impl<D: Disk> Log<D> {
-    /// The source for a read of up to `max_bytes`, in the segment that has `from`.
-    pub(crate) fn local_source(&self, from: Offset, max_bytes: usize) -> LocalSource<D> {
-        let written = self.progress.written().mark;
-        let number = self.segments.number_of(from);
-        let (row, total, file, replaced, index) = match self.segments.closed().get(number) {
-            Some(segment) => {
-                let mut row = *segment.row();
-                let total = row.size;
-                if row.base == written.segment {
-                    // The segment is closed in memory, but not on the disk.
-                    (row.size, row.next) = (written.position, written.offset.0);
-                }
-                let index = Arc::clone(segment.index());
-                (row, total, segment.file(), segment.replaced(), index)
-            }
-            None => {
-                let active = self.segments.active();
-                let (base, builder, total) = (active.base(), active.builder(), u32::MAX);
-                let start = builder.index().position(from.0 - base);
-                let len = max_bytes + self.config.index_interval_bytes as usize + AHEAD_BYTES_MAX;
-                let part = builder.index().part(
-                    start.saturating_sub(PIECE_BYTES_MAX),
-                    start.saturating_add(u32::try_from(len).unwrap_or(u32::MAX)),
-                );
-                let row = active.row(written);
-                let index = Arc::new(OnceLock::from(Arc::new(part)));
-                (row, total, active.file(), active.replaced(), index)
-            }
-        };
-        LocalSource {
-            layout: Layout {
-                row,
-                interval: self.config.index_interval_bytes,
-                seed: self.dir_for_reads.seed(),
-                last_tag: (row.base == written.segment).then(|| self.progress.written().index.tag),
-            },
-            before: self.before(number),
-            dir: self.dir_for_reads.clone(),
-            mode: match self.is_cached(from) {
-                true => OpenMode::Buffered,
-                false => self.config.mode,
-            },
-            direct_end: self.dir.direct_end(),
-            total,
-            file: Arc::clone(file),
-            replaced: Arc::clone(replaced),
-            index,
-        }
-    }
-
-    /// It is unknown how segments were written before this start. Large ones were probably written
-    /// with direct I/O.
-    pub(crate) fn guess_io_mode(&self) {
-        let active = self.segments.active().base();
-        if self.tail.mark().position >= PIECE_BYTES_MAX {
-            self.dir.assume_direct(self.log_end_offset());
-        } else {
-            self.dir.assume_direct(NextOffset(active));
-        }
-    }
-
-    /// The earlier segments that are needed to rebuild the index of this closed segment, if it is
-    /// not in memory. They contain the starts of transactions that are open at the start of the
-    /// segment.
-    fn before(&self, number: usize) -> Box<[SegmentRow]> {
-        let closed = self.segments.closed();
-        let Some(segment) = closed.get(number) else {
-            return Box::default();
-        };
-        if segment.index().get().is_some() {
-            return Box::default();
-        }
-        let first = self.segments.number_of(Offset(segment.row().unstable));
-        let earlier = closed[..number].iter().skip(first);
-        earlier.map(|segment| *segment.row()).collect()
-    }
+    pub(crate) before: Box<[SegmentRow]>,
 }
 
 impl<D: Disk> SegmentSource for LocalSource<D> {

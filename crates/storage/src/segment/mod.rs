@@ -5,34 +5,31 @@
 //! | [`segments`] | all segments of a log, in order |
 //! | [`damage`] | the ranges of offsets that are known to be damaged |
 //! | [`source`], [`local`] | the interface through which reads get a segment, and its implementation for files |
-//! | [`closed_segments`] | checks closed segments, and loads, rebuilds and writes their indexes |
+//! | [`closed_segments`] | loads, rebuilds and writes the indexes of closed segments |
 //! | [`aborts`] | finds the aborted transactions of a segment whose index is lost |
-//! | [`forward_reader`] | reads the file of a segment forward |
+//! | [`read_history`] | what was read from a segment |
 
 pub(crate) mod damage;
 pub(crate) mod segments;
 
 pub(crate) mod local;
+pub(crate) mod read_history;
 pub(crate) mod source;
 
 pub(crate) mod aborts;
 pub(crate) mod closed_segments;
-pub(crate) mod forward_reader;
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use env::{Disk, OpenMode, Wall};
-use partition::{EpochCache, LogState};
+use partition::{EpochCache, LogState, ProducerState};
 use records::BatchHeader;
 use types::knob;
 
 use crate::config::LogConfig;
 use crate::format::index::{IndexBuilder, SegmentIndex, TxnEntry};
-use crate::format::state::{Mark, SegmentRow};
-use crate::read::read_ahead::lock;
-use crate::read::read_history::ReadHistory;
-use crate::read::transactions::unstable;
-use crate::write::tail::Place;
+use crate::format::state::{Mark, Place, SegmentRow};
+use crate::segment::read_history::ReadHistory;
 
 /// Fetches, checkpoints and the close of a segment copy its aborted transactions. These have 1.7 MB.
 const ABORTS_MAX: usize = 50_000;
@@ -405,4 +402,14 @@ impl<D: Disk> Active<D> {
             replaced: self.replaced,
         }
     }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The first offset of the open transactions, or `base`.
+pub(crate) fn unstable(producers: &ProducerState, base: i64) -> i64 {
+    let mut open = producers.open_transactions();
+    open.next().map_or(base, |(first, _)| first.0)
 }

@@ -8,9 +8,8 @@ use partition::LogState;
 use types::{NextOffset, Offset};
 
 use crate::format::index::{IndexBuilder, SegmentIndex, TxnEntry};
-use crate::format::state::{Mark, SegmentRow};
+use crate::format::state::{Mark, Place, SegmentRow};
 use crate::segment::{Active, Segment, SegmentStart};
-use crate::write::tail::Place;
 
 pub(crate) struct Segments<D: Disk> {
     closed: Vec<Segment<D>>,

@@ -16,7 +16,7 @@ use types::Offset;
 use crate::error::ReadError;
 use crate::format::index::SegmentIndex;
 use crate::format::state::SegmentRow;
-use crate::read::read_history::ReadHistory;
+use crate::segment::read_history::ReadHistory;
 
 /// The batches and the indexes of one segment, as they were when a read was planned.
 ///

@@ -13,11 +13,10 @@ use records::{
 use types::Offset;
 
 use crate::error::StorageError;
-use crate::format::files;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index::{decode_offsets, decode_times, decode_txns};
 use crate::format::names::{self, parse_segment_file};
-use crate::format::producer_snapshot;
-use crate::segment::forward_reader::ForwardReader;
+use crate::format::{files, producer_snapshot};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DumpOptions {

@@ -6,19 +6,20 @@ use std::sync::Arc;
 
 use env::{Disk, Wall};
 
-use crate::config::{LogConfig, LogIdentity};
+use crate::config::LogConfig;
 use crate::dirs::dir::LogDir;
-use crate::dirs::directory::Directory;
-use crate::dirs::log_dir::{parse_dir_name, read_state};
+use crate::dirs::log_dir::read_state;
 use crate::error::StorageError;
 use crate::format::files;
-use crate::format::names;
+use crate::format::identity::LogIdentity;
+use crate::format::listing::read_metadata;
+use crate::format::names::{self, parse_dir_name};
 use crate::log::Log;
 use crate::recovery::expectation::Trust;
-use crate::recovery::listing::read_metadata;
 use crate::recovery::open::Recovered;
-use crate::tools::salvage::GivenUp;
+use crate::tools::salvage::{GivenUp, salvage};
 use crate::tools::verify::{Severity, Verified, verify};
+use crate::write::directory::Directory;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -129,24 +130,24 @@ pub async fn repair<D: Disk>(
         let dir = Directory::new(disk.clone(), dir.to_path_buf(), identity.clone());
         let opened = Log::open_with(Arc::new(dir), config.clone(), trust, now).await;
         let (mut log, mut recovered) = opened?;
-        log.check_indexes(&mut recovered.alarms).await?;
+        log.recovery().check_indexes(&mut recovered.alarms).await?;
         Ok::<_, StorageError>((log, recovered))
     };
     let (mut log, mut recovered) = open(Trust::Proof).await?;
     if options.reread {
-        let losses = log.damage.losses;
+        let losses = log.contents().damage.losses;
         log.close(&recovered.state).await?;
         // The first open needs this file to tell a torn tail from damage.
         remove(dir.join(names::STATE)).await?;
         (log, recovered) = open(Trust::Checksums).await?;
-        log.damage.losses = losses;
+        *log.losses_mut() = losses;
     }
     let mut given_up = GivenUp::default();
     let is_damaged =
         !before.is_sound() || !log.faulty().is_empty() || log.lost_producers().is_some();
     if gives_up && is_damaged {
-        given_up = log.salvage(&mut recovered.state, now).await?;
-        given_up.producers = log.damage.losses.producers.take().is_some();
+        given_up = salvage(&mut log, &mut recovered.state, now).await?;
+        given_up.producers = log.losses_mut().producers.take().is_some();
         recovered.faulty = log.faulty().to_vec();
     }
     log.close(&recovered.state).await?;

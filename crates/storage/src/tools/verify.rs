@@ -10,13 +10,12 @@ use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::error::StorageError;
 use crate::format::claims::Claims;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index::{IndexBuilder, decode_offsets, decode_times, decode_txns};
+use crate::format::listing::read_metadata;
 use crate::format::names::{self, parse_segment_file, segment_file};
-use crate::format::producer_snapshot;
 use crate::format::state::{CleanMarker, Mark, StateFile};
-use crate::format::{bad_sectors, files};
-use crate::recovery::listing::read_metadata;
-use crate::segment::forward_reader::ForwardReader;
+use crate::format::{bad_sectors, files, producer_snapshot};
 use crate::write::journal::{Journal, User, find_losses};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,28 +8,11 @@ use env::{Disk, Wall};
 use partition::AgeMark;
 use types::{NextOffset, TimestampMs};
 
-use crate::log::Log;
+use crate::format::state::Ages;
+use crate::upkeep::Maintenance;
 
 /// A log has about so many marks, and stores their ages so often within the expiration.
 const STEPS: i64 = 16;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ages {
-    /// See [`partition::Replica::expired_end`].
-    pub expired_end: NextOffset,
-    /// The oldest first. Each has its age in milliseconds.
-    pub marks: Vec<(AgeMark, i64)>,
-}
-
-impl Ages {
-    /// Later batches will be new ones.
-    pub(crate) fn truncate(&mut self, end: NextOffset) {
-        self.expired_end = self.expired_end.min(end);
-        for (mark, _) in &mut self.marks {
-            mark.end = mark.end.min(end);
-        }
-    }
-}
 
 /// The ages of an open log.
 #[derive(Default)]
@@ -41,7 +24,7 @@ pub(crate) struct Aging {
     pub(crate) has_changed: bool,
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Maintenance<'_, D> {
     /// Adds `elapsed_ms` to the age of the batches. Returns whether upkeep has to store that now.
     pub fn age(
         &mut self,
@@ -50,12 +33,12 @@ impl<D: Disk> Log<D> {
         has_producers: bool,
         now: Wall,
     ) -> bool {
-        let (end, step_ms) = (self.log_end_offset(), expiration_ms / STEPS);
+        let (end, step_ms) = (self.contents.end(), expiration_ms / STEPS);
         let Aging {
             ages,
             unstored_ms,
             has_changed,
-        } = &mut self.aging;
+        } = &mut self.upkeep.aging;
         for (_, age_ms) in ages.marks.iter_mut().filter(|it| it.1 < expiration_ms) {
             *age_ms = age_ms.saturating_add(elapsed_ms);
             *has_changed = true;
@@ -63,7 +46,7 @@ impl<D: Disk> Log<D> {
         let expired = ages.marks.partition_point(|it| it.1 >= expiration_ms);
         ages.marks.drain(..expired.saturating_sub(1));
         // A gap can hide the last batch of a producer that is long forgotten.
-        let is_needed = has_producers || ages.expired_end < self.compacted.gaps_to();
+        let is_needed = has_producers || ages.expired_end < self.upkeep.compacted.gaps_to();
         let newest = ages.marks.last();
         if is_needed && newest.is_none_or(|(mark, age_ms)| mark.end < end && *age_ms >= step_ms) {
             let time = TimestampMs(now.0);
@@ -81,28 +64,15 @@ impl<D: Disk> Log<D> {
         is_due
     }
 
-    /// The newest mark that is at least `age_ms` old.
-    #[must_use]
-    pub fn mark_of_age(&self, age_ms: i64) -> Option<AgeMark> {
-        let marks = &self.aging.ages.marks;
-        marks.iter().rfind(|it| it.1 >= age_ms).map(|it| it.0)
-    }
-
-    /// See [`partition::Replica::expired_end`].
-    #[must_use]
-    pub fn expired_end(&self) -> NextOffset {
-        self.aging.ages.expired_end
-    }
-
     /// The next `log-state` has this end. So it is durable before a later pass removes the last batch of a producer.
     pub fn set_expired_end(&mut self, end: NextOffset) {
-        self.aging.has_changed |= end > self.expired_end();
-        self.aging.ages.expired_end = end.max(self.expired_end());
+        self.upkeep.aging.has_changed |= end > self.upkeep.aging.ages.expired_end;
+        self.upkeep.aging.ages.expired_end = end.max(self.upkeep.aging.ages.expired_end);
     }
 
     /// Lets upkeep store the expired end, if the log has gaps. A follower gets them without a pass of its own.
     pub fn store_expired_end(&mut self) {
-        if self.compacted.gaps_to() > self.start.offset().end_before() {
+        if self.upkeep.compacted.gaps_to() > self.contents.start.offset().end_before() {
             self.upkeep.state_changed();
         }
     }

@@ -2,19 +2,19 @@
 //! checkpoints, retention, and the results of compaction.
 //!
 //! `Upkeep` collects what is due, and a *round* does it. A round runs beside plain writes and syncs,
-//! if the owner calls [`Log::start_upkeep`] before [`Log::start_job`]. A [`crate::write::job`] that
+//! if the owner calls [`crate::jobs::Jobs::start_upkeep`] before [`crate::jobs::Jobs::start_job`]. A [`crate::write::job`] that
 //! must run alone waits for it, and does the upkeep that is due by then. So does the job of a log
 //! whose files are closed.
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `round` | the disk operations of a round, in their order |
 //! | `snapshots` | which producer snapshots to write, and which to delete |
 //! | [`ages`] | how old the batches are, for the expiry of producers |
 //! | [`retention`] | deletes old segments |
 //! | [`clock_jumps`] | lengthens time limits after the wall clock has jumped ahead |
 //! | [`compaction`] | keeps the newest record of each key |
-//! | `truncation` | removes the end of the log, or all of it |
+//! | `truncation` | plans the removal of the end of the log, or of all of it |
+//! | `checkpoints` | when to note a checkpoint for recovery |
 //!
 //! # Why this is safe
 //! * The new `log-state` has the durable mark and the last claim from when the upkeep was planned.
@@ -28,7 +28,7 @@
 //! * Its snapshots and its checkpoint are of durable batches, which no failed write rolls back.
 //! * Files are deleted after the new `log-state`, which does not need them, is durable.
 
-pub(crate) mod round;
+pub(crate) mod checkpoints;
 pub(crate) mod snapshots;
 
 pub mod ages;
@@ -40,25 +40,34 @@ pub(crate) mod truncation;
 use std::path::PathBuf;
 
 use env::Disk;
-use futures_util::future::BoxFuture;
-use types::{NextOffset, sometimes};
+use partition::EpochCache;
+use types::NextOffset;
 
-use crate::dirs::space::Pressure;
+use crate::contents::Contents;
 use crate::format::index::SegmentIndex;
-use crate::format::state::{Mark, SegmentRow};
+use crate::format::state::{Mark, SegmentRow, StateFile};
 use crate::format::{log_start, names};
-use crate::log::{Health, Log};
-use crate::write::failure::Failure;
-use crate::write::job::{JobDone, JobOutcome};
-
-use round::{Completed, Round, Swap};
+use crate::upkeep::ages::Aging;
+use crate::upkeep::checkpoints::Checkpoints;
+use crate::upkeep::compaction::Compacted;
+use crate::upkeep::snapshots::Snapshots;
+use crate::write::job::JobDone;
+use crate::write::round::{Completed, Round, Swap};
+use crate::write::schedule::{Health, WriteSchedule};
 
 /// The files of a segment, with its snapshot.
 const FILES_OF_A_SEGMENT: usize = names::SEGMENT_FILES.len() + 1;
 
-/// What a log must do besides writing batches. A round or a job does it.
+/// What a log keeps besides its batches, and what is due. A round or a job does that.
 #[derive(Default)]
 pub(crate) struct Upkeep {
+    pub(crate) aging: Aging,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) checkpoints: Checkpoints,
+    pub(crate) compacted: Compacted,
+    pub(crate) high_watermark: Option<NextOffset>,
+    /// The high watermark in `log-state` when the log was opened.
+    pub(crate) high_watermark_at_open: Option<NextOffset>,
     /// The file `log-state` must be replaced.
     state_changed: bool,
     /// The file `log-start` must allow a gap before the next batches are written.
@@ -81,129 +90,99 @@ pub(crate) struct Upkeep {
     indexes: Vec<(SegmentRow, SegmentIndex)>,
 }
 
-/// The result of upkeep. Pass it to [`Log::finish_upkeep`].
-pub struct UpkeepDone {
-    completed: Completed,
-    failure: Option<Failure>,
-}
+impl Upkeep {
+    /// The content of `log-state` at `recovery`.
+    pub(crate) fn state_at<D: Disk>(&self, contents: &Contents<D>, recovery: Mark) -> StateFile {
+        let start = contents.segments.start_of(recovery.segment);
+        self.state_file(contents, recovery, start.epochs.clone())
+    }
 
-impl<D: Disk> Log<D> {
-    /// Starts the upkeep that is due. Returns `None` if there is none, or if [`Log::start_job`]
-    /// must do it.
-    pub fn start_upkeep(&mut self) -> Option<BoxFuture<'static, UpkeepDone>> {
-        if !self.is_upkeep_due() || !self.schedule.may_start_upkeep(&self.facts()) {
-            return None;
+    /// The content of `log-state` at `recovery`. `epochs` has the leader epochs up to the active
+    /// segment or further.
+    pub(crate) fn state_file<D: Disk>(
+        &self,
+        contents: &Contents<D>,
+        recovery: Mark,
+        mut epochs: EpochCache,
+    ) -> StateFile {
+        let log_start = contents.start.wanted();
+        epochs.truncate_from_start(log_start);
+        let needed_from = self.snapshots.needed_from(log_start);
+        StateFile {
+            identity: contents.dir.identity().clone(),
+            log_start,
+            recovery,
+            waypoints: contents.progress.waypoints_before(recovery),
+            claims_floor: contents.progress.last_claim(),
+            segments: contents
+                .segments
+                .rows_for_state(recovery.segment, needed_from),
+            epochs: epochs.entries().to_vec(),
+            faulty: contents.damage.ranges().to_vec(),
+            deleted_damage_end: contents.damage.deleted_end(log_start),
+            losses: contents.damage.losses,
+            snapshot: self.snapshots.newest_up_to(NextOffset(recovery.segment)),
+            ages: self.aging.ages.clone(),
+            compacted: self.compacted_for_state(contents),
+            gaps_to: self.compacted.gaps_to(),
+            high_watermark: self.high_watermark.map(|end| end.min(recovery.offset)),
+            truncation: None,
+            producers: Vec::new(),
         }
-        let round = self.plan_upkeep(self.durable_end(), 0)?;
-        self.schedule.start_upkeep();
-        let dir = self.dir.clone();
-        Some(Box::pin(async move {
-            let _turn = dir.turn().await;
-            let mut completed = Completed::default();
-            let all = async {
-                let names_durable_batches = round.replaces_state() || round.checkpoint.is_some();
-                if names_durable_batches {
-                    dir.settle().await?;
-                }
-                round.prepare_gaps(&dir).await?;
-                round.run(&dir, &mut completed).await
-            };
-            let failure = all.await.err();
-            UpkeepDone { completed, failure }
-        }))
     }
 
-    /// Applies the result of upkeep.
-    ///
-    /// # Panics
-    /// If no upkeep is running.
-    pub fn finish_upkeep(&mut self, done: UpkeepDone) -> JobOutcome {
-        self.schedule.finish_upkeep();
-        self.apply_upkeep(done.completed);
-        let error = match done.failure {
-            Some(failure) if failure.fence => Some(self.go_offline(&failure)),
-            // A write may be running, so appends cannot be rolled back here.
-            Some(_) if self.health != Health::Offline => {
-                sometimes!(Uncommon: "a job repeats upkeep that has failed");
-                self.upkeep.round_failed = true;
-                self.upkeep.state_changed = true;
-                None
-            }
-            Some(_) | None => None,
-        };
-        self.outcome(None, error)
-    }
-
-    /// If the log has preallocated more than its disk can spare, the next job gives that back. Returns
-    /// whether it does.
-    pub fn give_back_space(&mut self) -> bool {
-        let gives_back = self.health == Health::Online && self.dir.grant().is_surplus();
-        self.upkeep.gives_back |= gives_back;
-        gives_back
-    }
-
-    /// What the disk of this log lacks.
-    #[must_use]
-    pub fn pressure(&self) -> Pressure {
-        self.dir.grant().pressure()
-    }
-
-    /// Lets upkeep write the indexes that reads have rebuilt. Returns whether there are any.
-    pub fn save_rebuilt_indexes(&mut self) -> bool {
-        if self.health != Health::Online {
-            return false;
-        }
-        let closed = self.segments.closed().iter();
-        let rebuilt = closed.filter_map(|it| Some((*it.row(), it.take_rebuilt_index()?)));
-        self.upkeep.indexes.extend(rebuilt);
-        !self.upkeep.indexes.is_empty()
-    }
-
-    pub(crate) fn is_upkeep_due(&self) -> bool {
-        self.upkeep.needs_round()
+    pub(crate) fn is_upkeep_due<D: Disk>(&self, contents: &Contents<D>) -> bool {
+        self.needs_round()
             || !self.snapshots.is_empty()
-            || self.checkpoints.is_due(self.progress.durable())
+            || self.checkpoints.is_due(contents.progress.durable())
     }
 
     /// Whether a sync must come before the next `log-state`. The durable start of a log is never
     /// after its durable end.
-    pub(crate) fn starts_after_durable_end(&self) -> bool {
-        self.upkeep.state_changed && self.start.wanted().end_before() > self.durable_end()
+    pub(crate) fn starts_after_durable_end<D: Disk>(&self, contents: &Contents<D>) -> bool {
+        self.state_changed && contents.start.wanted().end_before() > contents.durable_end()
     }
 
     /// Takes what is due when the log is written up to `end`. The job that does it closes
     /// `seals` segments, and each of these replaces `log-state`.
-    pub(crate) fn plan_upkeep(&mut self, end: NextOffset, seals: usize) -> Option<Box<Round>> {
-        let (durable, start) = (self.progress.durable(), self.start);
+    pub(crate) fn plan_upkeep<D: Disk>(
+        &mut self,
+        contents: &Contents<D>,
+        end: NextOffset,
+        seals: usize,
+    ) -> Option<Box<Round>> {
+        let (durable, start) = (contents.progress.durable(), contents.start);
         let gaps_to = self.compacted.gaps_to();
-        let is_state_changed = std::mem::take(&mut self.upkeep.state_changed);
-        let swaps = self.upkeep.swaps.clone();
-        let mut indexes = std::mem::take(&mut self.upkeep.indexes);
+        let is_state_changed = std::mem::take(&mut self.state_changed);
+        let swaps = self.swaps.clone();
+        let mut indexes = std::mem::take(&mut self.indexes);
         indexes.retain(|(row, _)| {
-            self.segments
+            contents
+                .segments
                 .get(row.base)
                 .is_some_and(|it| it.row() == row)
         });
         let snapshots = self.snapshots.due(end);
         for (path, _) in &snapshots {
             // Recovery may have found a damaged snapshot with this name.
-            (self.upkeep.removals).retain(|it| it != path);
+            (self.removals).retain(|it| it != path);
         }
-        let removals_max = match self.health {
+        let removals_max = match contents.health {
             // A full log gets a job only twice a second.
             Health::Full => usize::MAX,
             // Producers may wait for this, so it is little. But it is more than the job creates.
             Health::Online | Health::Offline => (seals + 1) * FILES_OF_A_SEGMENT,
         };
-        let removals_max = removals_max.max(self.upkeep.urgent_removals);
-        let removals = self.upkeep.removals.iter().take(removals_max);
+        let removals_max = removals_max.max(self.urgent_removals);
+        let removals = self.removals.iter().take(removals_max);
         let round = Round {
-            gaps_copy: (std::mem::take(&mut self.upkeep.new_gap) || !swaps.is_empty())
+            gaps_copy: (std::mem::take(&mut self.new_gap) || !swaps.is_empty())
                 .then(|| log_start::encode(start.offset(), gaps_to)),
             snapshots,
-            syncs_snapshots: !self.segments.closed().is_empty()
-                || (self.snapshots).waits_for_state(NextOffset(self.segments.active().base())),
-            state: (is_state_changed && seals == 0).then(|| self.state_at(durable).encode().into()),
+            syncs_snapshots: !contents.segments.closed().is_empty()
+                || (self.snapshots).waits_for_state(NextOffset(contents.segments.active().base())),
+            state: (is_state_changed && seals == 0)
+                .then(|| self.state_at(contents, durable).encode().into()),
             start: (start.wanted() > start.offset())
                 .then(|| (start.wanted(), log_start::encode(start.wanted(), gaps_to))),
             swaps,
@@ -220,19 +199,48 @@ impl<D: Disk> Log<D> {
             && round.checkpoint.is_none();
         (!is_empty).then(|| Box::new(round))
     }
+}
+
+/// Decides what upkeep has to do: for retention, compaction, checkpoints and the ages of batches.
+pub struct Maintenance<'a, D: Disk> {
+    pub(crate) contents: &'a mut Contents<D>,
+    pub(crate) upkeep: &'a mut Upkeep,
+    pub(crate) schedule: &'a mut WriteSchedule,
+}
+
+impl<D: Disk> Maintenance<'_, D> {
+    /// If the log has preallocated more than its disk can spare, the next job gives that back. Returns
+    /// whether it does.
+    pub fn give_back_space(&mut self) -> bool {
+        let gives_back =
+            self.contents.health == Health::Online && self.contents.dir.grant().is_surplus();
+        self.upkeep.gives_back |= gives_back;
+        gives_back
+    }
+
+    /// Lets upkeep write the indexes that reads have rebuilt. Returns whether there are any.
+    pub fn save_rebuilt_indexes(&mut self) -> bool {
+        if self.contents.health != Health::Online {
+            return false;
+        }
+        let closed = self.contents.segments.closed().iter();
+        let rebuilt = closed.filter_map(|it| Some((*it.row(), it.take_rebuilt_index()?)));
+        self.upkeep.indexes.extend(rebuilt);
+        !self.upkeep.indexes.is_empty()
+    }
 
     pub(crate) fn apply_upkeep(&mut self, completed: Completed) {
         for swap in &self.upkeep.swaps[..completed.swaps] {
-            self.segments.placed(swap.row.base);
+            self.contents.segments.placed(swap.row.base);
         }
         let upkeep = &mut self.upkeep;
         upkeep.swaps.drain(..completed.swaps);
         upkeep.removals.drain(..completed.removals);
         upkeep.urgent_removals = upkeep.urgent_removals.saturating_sub(completed.removals);
-        let active = NextOffset(self.segments.active().base());
-        let obsolete = self.snapshots.written(completed.snapshots, active);
+        let active = NextOffset(self.contents.segments.active().base());
+        let obsolete = self.upkeep.snapshots.written(completed.snapshots, active);
         let obsolete = obsolete.into_iter();
-        let obsolete = obsolete.map(|at| self.dir.segment_file(at.0, names::SNAPSHOT));
+        let obsolete = obsolete.map(|at| self.contents.dir.segment_file(at.0, names::SNAPSHOT));
         self.upkeep.remove(obsolete);
         // This comes last, because segments wait for their snapshots.
         if let Some(start) = completed.start {
@@ -248,6 +256,11 @@ impl Upkeep {
     }
 
     pub(crate) fn state_changed(&mut self) {
+        self.state_changed = true;
+    }
+
+    pub(crate) fn round_failed(&mut self) {
+        self.round_failed = true;
         self.state_changed = true;
     }
 

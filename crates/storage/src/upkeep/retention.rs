@@ -9,9 +9,10 @@ use env::{Disk, Wall};
 use partition::LogState;
 use types::{NextOffset, Offset, sometimes};
 
+use crate::contents::Contents;
 use crate::format::names;
-use crate::log::Log;
 use crate::segment::segments::is_before_start;
+use crate::upkeep::Maintenance;
 
 /// The result of retention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,13 +41,13 @@ impl Limits {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Maintenance<'_, D> {
     /// Requests that the log starts at `offset` (DeleteRecords). The start never moves back, and
     /// never after the end of the written records, because an append that is not written can still
     /// be rolled back. Returns false if it was requested before. [`crate::JobOutcome::log_start`]
     /// reports the new start when it is durable.
     pub fn delete_records_before(&mut self, offset: Offset) -> bool {
-        self.ask_for_start(offset.min(self.written_end().position()))
+        self.ask_for_start(offset.min(self.contents.written_end().position()))
     }
 
     /// Applies `retention.ms` and `retention.bytes` to records before `high_watermark`. Closes the
@@ -64,30 +65,33 @@ impl<D: Disk> Log<D> {
         // One of them may still have been active when the start moved to its end.
         self.drop_segments_before_start();
         let limits = Limits {
-            ms: match self.config.retention_ms {
+            ms: match self.contents.config.retention_ms {
                 ..0 => -1,
                 ms => ms.saturating_add(lead_ms),
             },
-            bytes: self.config.retention_bytes,
-            expires_future: self.config.is_tiered,
+            bytes: self.contents.config.retention_bytes,
+            expires_future: self.contents.config.is_tiered,
         };
         // Only a closed segment gives its space back.
-        let is_trimmed =
-            self.pressure().lacks_bytes() && !self.start.wanted().is_before(self.log_end_offset());
-        let has_rolled = self.can_roll()
-            && (is_trimmed || self.has_expired_active(limits, high_watermark, now))
+        let is_trimmed = self.contents.dir.grant().pressure().lacks_bytes()
+            && !self.contents.start.wanted().is_before(self.contents.end());
+        let has_rolled = self.contents.can_roll()
+            && (is_trimmed
+                || self
+                    .contents
+                    .has_expired_active(limits, high_watermark, now))
             && !self.schedule.has_job()
-            && self.dir.grant().try_borrow();
+            && self.contents.dir.grant().try_borrow();
         if has_rolled {
             sometimes!(Uncommon: "retention closes the active segment");
-            self.roll(state, now);
+            self.upkeep.roll(self.contents, state, now);
         }
-        let (start, removed) = self.expired_segments(limits, high_watermark, now);
+        let (start, removed) = self.contents.expired_segments(limits, high_watermark, now);
         sometimes!(Common: "retention deletes a segment" if removed > 0);
         self.ask_for_start(start);
-        let is_closing = self.segments.waiting().next().is_some();
-        if !is_closing && !self.is_upkeep_due() && self.schedule.is_idle() {
-            self.dir.grant().end_loan();
+        let is_closing = self.contents.segments.waiting().next().is_some();
+        if !is_closing && !self.upkeep.is_upkeep_due(self.contents) && self.schedule.is_idle() {
+            self.contents.dir.grant().end_loan();
         }
         Retained {
             segments_removed: removed,
@@ -96,12 +100,41 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Whether other logs on a full disk may wait until retention has deleted the segment that it has closed here.
-    #[must_use]
-    pub fn borrows_reserve(&self) -> bool {
-        self.dir.grant().borrows()
+    /// Requests a later start. Nothing changes until upkeep has made it durable. Returns
+    /// false if it was requested before.
+    fn ask_for_start(&mut self, offset: Offset) -> bool {
+        let is_new = self.contents.start.ask(offset);
+        if is_new {
+            self.upkeep.state_changed();
+            // Deletions may free space.
+            self.schedule.look_for_room();
+        }
+        is_new
     }
 
+    /// The log now durably starts at `offset`. The next upkeep deletes the files before it.
+    pub(crate) fn move_start(&mut self, offset: Offset) {
+        if !self.contents.start.move_to(offset) {
+            return;
+        }
+        self.schedule.look_for_room();
+        self.contents.damage.forget_before(offset);
+        self.drop_segments_before_start();
+    }
+
+    fn drop_segments_before_start(&mut self) {
+        let needed_from = (self.upkeep.snapshots).needed_from(self.contents.start.offset());
+        for row in self.contents.segments.remove_before(needed_from) {
+            // The current `log-state` may still contain this segment.
+            self.upkeep.state_changed();
+            let files =
+                names::SEGMENT_FILES.map(|suffix| self.contents.dir.segment_file(row.base, suffix));
+            self.upkeep.remove(files);
+        }
+    }
+}
+
+impl<D: Disk> Contents<D> {
     /// Where the log would start with these values of `retention.ms` and `retention.bytes`. It changes nothing.
     #[must_use]
     pub fn start_after_retention(
@@ -119,14 +152,14 @@ impl<D: Disk> Log<D> {
         let mut closed = self.segments.closed().iter();
         let keeps_closed = closed.any(|it| start.0 < it.row().next);
         match !keeps_closed && self.has_expired_active(limits, high_watermark, now) {
-            true => self.log_end_offset().position(),
+            true => self.end().position(),
             false => start,
         }
     }
 
     fn has_expired_active(&self, limits: Limits, high_watermark: NextOffset, now: Wall) -> bool {
         limits.expires(self.segments.active().builder().max_timestamp(), now)
-            && self.log_end_offset() <= high_watermark
+            && self.end() <= high_watermark
     }
 
     /// The end and the number of the closed segments that `limits` do not keep.
@@ -160,37 +193,5 @@ impl<D: Disk> Log<D> {
             size -= u64::from(row.size);
         }
         (start, removed)
-    }
-
-    /// Requests a later start. Nothing changes until upkeep has made it durable. Returns
-    /// false if it was requested before.
-    fn ask_for_start(&mut self, offset: Offset) -> bool {
-        let is_new = self.start.ask(offset);
-        if is_new {
-            self.upkeep.state_changed();
-            // Deletions may free space.
-            self.schedule.look_for_room();
-        }
-        is_new
-    }
-
-    /// The log now durably starts at `offset`. The next upkeep deletes the files before it.
-    pub(crate) fn move_start(&mut self, offset: Offset) {
-        if !self.start.move_to(offset) {
-            return;
-        }
-        self.schedule.look_for_room();
-        self.damage.forget_before(offset);
-        self.drop_segments_before_start();
-    }
-
-    fn drop_segments_before_start(&mut self) {
-        let needed_from = self.snapshots.needed_from(self.start.offset());
-        for row in self.segments.remove_before(needed_from) {
-            // The current `log-state` may still contain this segment.
-            self.upkeep.state_changed();
-            let files = names::SEGMENT_FILES.map(|suffix| self.dir.segment_file(row.base, suffix));
-            self.upkeep.remove(files);
-        }
     }
 }

@@ -13,13 +13,15 @@
 
 use std::path::PathBuf;
 
-use env::Disk;
-use partition::{DELETED_BATCHES_MAX, ProducerState};
+use env::{Disk, Wall};
+use partition::{DELETED_BATCHES_MAX, LogState, ProducerState};
 use types::{NextOffset, Offset, sometimes};
 
+use crate::contents::Contents;
 use crate::error::StorageError;
+use crate::format::state::FaultyRange;
 use crate::format::{names, producer_snapshot};
-use crate::log::Log;
+use crate::upkeep::Upkeep;
 
 /// The number of snapshots to keep from before the active segment.
 const KEPT: usize = 2;
@@ -108,12 +110,43 @@ impl Snapshots {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl Upkeep {
+    /// Starts a new segment, and asks for the snapshot after the old one.
+    pub(crate) fn roll<D: Disk>(
+        &mut self,
+        contents: &mut Contents<D>,
+        state: &LogState,
+        now: Wall,
+    ) {
+        contents.close_active(state, now);
+        self.keep_snapshot(contents, contents.segments.active().base(), state);
+    }
+
+    pub(crate) fn lost_producers<D: Disk>(&self, contents: &Contents<D>) -> Option<FaultyRange> {
+        // The log would have forgotten expired producers anyway.
+        (contents.damage.losses.producers).filter(|it| it.to > self.aging.ages.expired_end)
+    }
+
+    /// The next upkeep writes a producer snapshot for `at`, unless there is one.
+    pub(crate) fn keep_snapshot<D: Disk>(
+        &mut self,
+        contents: &Contents<D>,
+        at: i64,
+        state: &LogState,
+    ) {
+        if !self.snapshots.has(NextOffset(at)) {
+            let path = contents.dir.segment_file(at, names::SNAPSHOT);
+            self.snapshots
+                .put(NextOffset(at), path, state.producers.clone());
+        }
+    }
+
     /// Prepares a recovery whose first segment starts at `first`, and that can use no snapshot after
     /// `usable`. If there is none between them, this writes one with the remembered batches of the
     /// deleted segments. No snapshot may be waiting.
-    pub(crate) async fn save_deleted_producers(
+    pub(crate) async fn save_deleted_producers<D: Disk>(
         &self,
+        contents: &Contents<D>,
         first: NextOffset,
         usable: NextOffset,
     ) -> Result<(), StorageError> {
@@ -125,7 +158,7 @@ impl<D: Disk> Log<D> {
             if *at <= usable {
                 break;
             }
-            let Some(producers) = self.read_snapshot(*at).await? else {
+            let Some(producers) = contents.read_snapshot(*at).await? else {
                 continue;
             };
             let rows = producers.rows_before(first.position(), DELETED_BATCHES_MAX);
@@ -133,27 +166,11 @@ impl<D: Disk> Log<D> {
                 sometimes!(Rare: "a log goes back before its snapshots, and has deleted batches");
                 let name = names::segment_file(first.0, names::SNAPSHOT);
                 let snapshot = producer_snapshot::encode(rows.iter().copied());
-                self.dir.replace_durably(&name, snapshot).await?;
+                contents.dir.replace_durably(&name, snapshot).await?;
             }
             break;
         }
         Ok(())
-    }
-
-    /// Returns `None` if the snapshot is damaged or missing.
-    pub(crate) async fn read_snapshot(
-        &self,
-        at: NextOffset,
-    ) -> Result<Option<ProducerState>, StorageError> {
-        let name = names::segment_file(at.0, names::SNAPSHOT);
-        let bytes = match self.dir.read(&name).await {
-            Err(error) if error.is_starved() => return Err(error),
-            Err(_) => self.dir.read_around_bad_sectors(&name).await?,
-            Ok(bytes) => bytes,
-        };
-        let bytes = bytes.unwrap_or_default();
-        let restored = (self.dir).compute(bytes.len(), move || producer_snapshot::restore(&bytes));
-        Ok(restored.await)
     }
 }
 

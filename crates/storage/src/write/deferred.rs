@@ -19,8 +19,8 @@ use bytes::Bytes;
 use env::{Disk, File, OpenMode};
 use types::{NextOffset, sometimes};
 
-use crate::dirs::directory::Directory;
 use crate::format::{files, names};
+use crate::write::directory::Directory;
 use crate::write::failure::{Failure, step};
 use crate::write::job::Writer;
 use crate::write::journal::Memory;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::error::StorageError;
+use crate::error::{EMFILE, StorageError, is_full, is_starved, lacks_descriptors};
 
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -78,28 +78,6 @@ impl Failure {
         };
         JobError::Full(of(self.what))
     }
-}
-
-/// There are too many open files in the process or on the machine.
-const EMFILE: i32 = 24;
-const ENFILE: i32 = 23;
-
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
-}
-
-/// Whether a file could not be opened because too many are open.
-fn lacks_descriptors(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(EMFILE | ENFILE))
-}
-
-/// Whether the process or the machine lacks resources. The disk was not used, and trying again
-/// later can help.
-pub(crate) fn is_starved(error: &io::Error) -> bool {
-    lacks_descriptors(error) || error.kind() == io::ErrorKind::OutOfMemory
 }
 
 /// The error of a step that does not affect durable records. The log survives a full disk and a

@@ -2,7 +2,7 @@
 //!
 //! Only one job of a log runs at a time. Appends continue meanwhile and are written together by the
 //! next job (group commit). A job owns all its data, so it can run anywhere. A job that only writes
-//! can run together with a [`crate::write::sync`] and with upkeep. A job that does more runs alone.
+//! can run together with a [`crate::jobs::sync`] and with upkeep. A job that does more runs alone.
 //!
 //! Recovery depends on the order of the steps:
 //!
@@ -23,16 +23,16 @@ use env::{Allocation, Disk, File, IoClass, OpenMode, OpenOptions, SyncKind};
 use futures_util::future;
 use types::{NextOffset, Offset};
 
-use crate::dirs::directory::Directory;
+use crate::error::{is_full, is_starved};
 use crate::format::claims::Claim;
-use crate::format::epoch_note;
-use crate::format::files;
+use crate::format::files::{self, BLOCK};
 use crate::format::index::SegmentIndex;
-use crate::format::names;
-use crate::format::state::{Mark, SegmentRow};
-use crate::upkeep::round::{Completed, Round};
-use crate::write::failure::{Failure, JobError, is_full, step, sync};
-use crate::write::tail::{BLOCK, Chunk, Place};
+use crate::format::state::{Mark, Place, SegmentRow};
+use crate::format::{epoch_note, names};
+use crate::write::directory::Directory;
+use crate::write::failure::{Failure, JobError, step, sync};
+use crate::write::round::{Completed, Round};
+use crate::write::tail::Chunk;
 
 /// The open file of the active segment.
 #[derive(Clone)]
@@ -98,7 +98,7 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) close_files: bool,
 }
 
-/// The result of a job. Pass it to [`crate::Log::finish_job`].
+/// The result of a job. Pass it to [`crate::jobs::Jobs::finish_job`].
 pub struct JobDone<D: Disk> {
     pub(crate) writer: Option<Writer<D>>,
     pub(crate) claims_file: Option<D::File>,
@@ -391,7 +391,7 @@ const UNCHECKED_ROOM_MAX: u64 = 1 << 20;
 const FREE_PARTS: u64 = 16;
 
 /// Allocates disk space up to `end`, and as much again as the file already has. So small logs stay
-/// small. It allocates less if its [grant](crate::dirs::space) is smaller, or the disk has too little space.
+/// small. It allocates less if its [grant](crate::write::space) is smaller, or the disk has too little space.
 async fn reserve<D: Disk>(plan: &Plan<D>, writer: &mut Writer<D>, end: u64) -> Result<(), Failure> {
     if end <= writer.allocated || !writer.can_allocate {
         return Ok(());
@@ -678,6 +678,29 @@ async fn probe<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), Fai
             error,
             what: "asking for room",
         });
+    }
+    Ok(())
+}
+
+/// For a segment that `log-state` names already. Recovery takes an index with tags for complete.
+pub(crate) async fn write_tags_last<D: Disk>(
+    dir: &Directory<D>,
+    base: i64,
+    chain: u32,
+    index: &SegmentIndex,
+) -> io::Result<()> {
+    for (suffix, bytes) in index.files(dir.index_seed(chain)) {
+        let path = dir.segment_file(base, suffix);
+        match suffix == names::TAGS {
+            true => files::replace(dir.disk(), &path, bytes).await?,
+            false => match write_side_file(dir.disk(), &path, bytes.clone()).await {
+                // A write to a part of an unreadable block fails. A new file has other blocks.
+                Err(error) if !is_full(&error) && !is_starved(&error) => {
+                    files::replace(dir.disk(), &path, bytes).await?;
+                }
+                written => written?,
+            },
+        }
     }
     Ok(())
 }

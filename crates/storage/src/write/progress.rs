@@ -11,8 +11,8 @@ use types::NextOffset;
 use crate::config::LogConfig;
 use crate::format::claims::{Claim, Unsynced};
 use crate::format::proof::{Waypoint, Waypoints};
-use crate::format::state::Mark;
-use crate::write::tail::{Chunk, Place};
+use crate::format::state::{Mark, Place};
+use crate::write::tail::Chunk;
 
 pub(crate) struct Progress {
     written: Place,

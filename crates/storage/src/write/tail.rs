@@ -11,17 +11,13 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use env::{DiskBuffer, OpenMode};
+use env::DiskBuffer;
 use types::{NextOffset, Offset};
 
-use crate::read::plan::Rest;
-
 use crate::format::claims::Unsynced;
-use crate::format::index::{BuilderMark, IndexBuilder};
-use crate::format::state::Mark;
+use crate::format::files::BLOCK;
+use crate::format::state::{Mark, Place};
 
-/// The disk writes whole blocks of this size.
-pub const BLOCK: u32 = OpenMode::ALIGNMENT as u32;
 /// The highest number of bytes in a job, so that its claim has room for all digests.
 pub const JOB_BYTES_MAX: usize = 8 << 20;
 /// The sizes of buffers. From [`ROUNDED_BYTES_MIN`] on, they are powers of two.
@@ -70,29 +66,6 @@ impl Chunk {
 
     pub(crate) fn memory(&self) -> usize {
         self.buffer.len()
-    }
-}
-
-/// A position, with the state of the segment's indexes there, so that the log can be rolled back to
-/// it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
-    pub mark: Mark,
-    pub index: BuilderMark,
-}
-
-impl Place {
-    /// The start of the segment with the first offset `base`. `seed` is the identity of the log.
-    #[must_use]
-    pub fn segment_start(base: i64, seed: u32) -> Place {
-        let index = IndexBuilder::new(base, seed, 0).mark();
-        let mark = Mark {
-            offset: NextOffset(base),
-            segment: base,
-            position: 0,
-            chain: index.chain,
-        };
-        Place { mark, index }
     }
 }
 
@@ -559,9 +532,19 @@ impl Tail {
     }
 }
 
+/// Why a read leaves batches that its reader may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rest {
+    /// They do not fit into so many bytes.
+    BeyondLimit(usize),
+    /// A read ends at the end of a segment, or of what its file has.
+    Elsewhere,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::index::BuilderMark;
 
     fn mark(offset: i64, segment: i64, position: u32) -> Mark {
         Mark {

@@ -263,7 +263,10 @@ impl Model {
 
     pub fn start(&mut self, key_bytes_max: usize) -> Option<Pass<MemDisk>> {
         flush(&mut self.log, true);
-        let pass = self.log.start_compaction(self.order(key_bytes_max))?;
+        let pass = self
+            .log
+            .compaction()
+            .start_compaction(self.order(key_bytes_max))?;
         Some(pass)
     }
 
@@ -272,14 +275,16 @@ impl Model {
         match now(pass.next(&Alone)) {
             Ok(Some(replacement)) => {
                 assert!(
-                    self.log.replace_segments(replacement),
+                    self.log.maintenance().replace_segments(replacement),
                     "nobody else is here"
                 );
                 assert_eq!(self.flush().error, None);
                 Ok(true)
             }
             Ok(None) => {
-                self.log.finish_compaction(Ok(pass.compacted()));
+                self.log
+                    .maintenance()
+                    .finish_compaction(Ok(pass.compacted()));
                 self.flush();
                 for (offset, record) in self.records.range(..pass.compacted().0) {
                     if record.value.is_none() {
@@ -289,7 +294,7 @@ impl Model {
                 Ok(false)
             }
             Err(error) => {
-                self.log.finish_compaction(Err(&error));
+                self.log.maintenance().finish_compaction(Err(&error));
                 Err(error)
             }
         }
@@ -419,8 +424,9 @@ pub fn read(log: &Log<MemDisk>, upto: NextOffset, is_committed: bool) -> Result<
     let mut at = log.log_start_offset();
     let failed = |error: storage::ReadError| format!("cannot read: {error}");
     while at.is_before(upto) {
-        let result = now(log.read(at, upto, 700, true).map_err(failed)?.run()).map_err(failed)?;
-        let aborted = now(log.aborted_between(at, upto).run(&result)).map_err(failed)?;
+        let result =
+            now(log.reads().read(at, upto, 700, true).map_err(failed)?.run()).map_err(failed)?;
+        let aborted = now(log.reads().aborted_between(at, upto).run(&result)).map_err(failed)?;
         let mut aborted: Vec<_> = aborted
             .iter()
             .map(|txn| (txn.first_offset, txn.producer_id))

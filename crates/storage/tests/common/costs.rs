@@ -56,6 +56,7 @@ pub fn a_large_segment_has_few_entries() {
     let (disk, log) = filled(&settings(4 << 20));
     for offset in (0..1_990).step_by(7).map(Offset) {
         let read = now(log
+            .reads()
             .read(offset, NextOffset(2_000), 10_000, true)
             .unwrap()
             .run())
@@ -81,7 +82,9 @@ pub fn a_truncation_opens_no_earlier_segment() {
 pub fn a_search_by_time_reads_little() {
     let (disk, mut log) = filled(&settings(1_000_000));
     for time in [0, 400, 1_000, 1_400, 1_999] {
-        let search = log.offset_for_timestamp(TimestampMs(time), log.log_end_offset(), 1 << 20);
+        let search =
+            log.reads()
+                .offset_for_timestamp(TimestampMs(time), log.log_end_offset(), 1 << 20);
         let bytes = bytes_read(&disk, || {
             let found = now(search.unwrap().run(&mut ())).unwrap();
             assert_eq!(found.unwrap().offset, Offset(time));
@@ -89,9 +92,11 @@ pub fn a_search_by_time_reads_little() {
         assert!(bytes < 50_000, "{bytes}");
     }
     for start in [1, 1_001] {
-        log.delete_records_before(Offset(start));
+        log.maintenance().delete_records_before(Offset(start));
         flush(&mut log, true);
-        let search = log.offset_of_max_timestamp(log.log_end_offset(), 1 << 20);
+        let search = log
+            .reads()
+            .offset_of_max_timestamp(log.log_end_offset(), 1 << 20);
         let bytes = bytes_read(&disk, || {
             let found = now(search.unwrap().run(&mut ())).unwrap();
             assert_eq!(found.unwrap().offset, Offset(1_999));
@@ -121,7 +126,11 @@ pub fn a_huge_batch_above_the_limit_needs_no_memory() {
     }
     flush(&mut log, true);
     log.shrink_cache(0);
-    let plan = |min_one| log.read(Offset(1), NextOffset(4), 1, min_one).unwrap();
+    let plan = |min_one| {
+        log.reads()
+            .read(Offset(1), NextOffset(4), 1, min_one)
+            .unwrap()
+    };
     assert_eq!(
         [false, true].map(|it| now(plan(it).excess_max()) / 1_000_000),
         [0, 2]
@@ -137,7 +146,7 @@ pub fn a_batch_above_the_limit_is_looked_at_once() {
         }
         flush(&mut log, true);
         let kb = |limit, min_one| {
-            let plan = log.read(Offset(3), NextOffset(20), limit, min_one);
+            let plan = log.reads().read(Offset(3), NextOffset(20), limit, min_one);
             now(plan.unwrap().run()).unwrap().bytes / 1_000
         };
         let costs = [0, 1].map(|_| bytes_read(&disk, || assert_eq!(kb(5_000, false), 0)));
@@ -154,7 +163,9 @@ pub fn little_is_read_in_vain_for_a_slow_consumer() {
         let read = bytes_read(&disk, || {
             let mut from = 0;
             while from < 1_600 {
-                let plan = log.read(Offset(from), NextOffset(2_000), 100_000, true);
+                let plan = log
+                    .reads()
+                    .read(Offset(from), NextOffset(2_000), 100_000, true);
                 from += now(plan.unwrap().run_ahead(&ahead)).unwrap().bytes as i64 / 1_000;
                 (0..checks).for_each(|_| ahead.forget_idle());
             }

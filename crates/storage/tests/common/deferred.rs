@@ -52,7 +52,7 @@ impl Busy {
     /// Appends a batch, and runs a job for which nobody waits.
     pub fn prepare(&mut self, size: usize) -> JobOutcome {
         self.node.append(&mut self.log, size, &mut self.story);
-        let job = self.log.start_job(Goal::Prepare).unwrap();
+        let job = self.log.jobs().start_job(Goal::Prepare).unwrap();
         self.log.finish_job(now(job))
     }
 
@@ -146,7 +146,7 @@ pub fn a_slow_write_does_not_replace_a_later_one() {
     busy.commit(200);
     busy.assert_readable();
     busy.node.append(&mut busy.log, 300, &mut busy.story);
-    let mut job = Box::pin(busy.log.start_job(Goal::Write).unwrap());
+    let mut job = Box::pin(busy.log.jobs().start_job(Goal::Write).unwrap());
     let early = (&mut job).now_or_never();
     drop(held);
     busy.node.run_writer();
@@ -180,7 +180,7 @@ pub fn nothing_follows_a_cancelled_write() {
     busy.commit(100);
     let _held = busy.node.disk.hold_next_write();
     busy.node.append(&mut busy.log, 100, &mut busy.story);
-    let job = busy.log.start_job(Goal::Write).unwrap();
+    let job = busy.log.jobs().start_job(Goal::Write).unwrap();
     assert!(job.now_or_never().is_none());
     let disk = busy.node.disk.clone();
     busy.node.stop();
@@ -200,7 +200,7 @@ pub fn a_batch_of_a_dropped_log_does_not_replace_a_later_one() {
     busy.node.append(&mut log, 100, story);
     flush(&mut log, true);
     busy.node.append(&mut log, 200, story);
-    let job = log.start_job(Goal::Prepare).unwrap();
+    let job = log.jobs().start_job(Goal::Prepare).unwrap();
     assert_eq!(log.finish_job(now(job)).written, NextOffset(3));
     drop(log);
 

@@ -69,7 +69,11 @@ impl Run {
     /// Starts a sync, writes another batch, and ends the sync.
     pub fn write_beside_sync(&mut self, size: usize) {
         let written = self.log.written_end();
-        let sync = self.log.start_sync(true).expect("something is not durable");
+        let sync = self
+            .log
+            .jobs()
+            .start_sync(true)
+            .expect("something is not durable");
         self.append(1, size, 0);
         let outcome = flush(&mut self.log, true).expect("there is something to write");
         assert_eq!(outcome.written, self.log.log_end_offset());
@@ -81,7 +85,7 @@ impl Run {
 
     pub fn delete_before(&mut self, offset: i64) {
         let from = self.disk.op_count();
-        assert!(self.log.delete_records_before(Offset(offset)));
+        assert!(self.log.maintenance().delete_records_before(Offset(offset)));
         let outcome = flush(&mut self.log, true).expect("there is something to do");
         assert_eq!(outcome.log_start, Offset(offset));
         self.story

@@ -81,7 +81,10 @@ pub fn stored(bytes: &Bytes, base: Offset, epoch: i32) -> Vec<u8> {
 pub fn flush(log: &mut Log<MemDisk>, sync: bool) -> Option<JobOutcome> {
     let mut last = None;
     let mut jobs = 0;
-    while let Some(job) = log.start_job(if sync { Goal::Sync } else { Goal::Write }) {
+    while let Some(job) = log
+        .jobs()
+        .start_job(if sync { Goal::Sync } else { Goal::Write })
+    {
         jobs += 1;
         assert!(jobs < 10_000, "the log never comes to rest");
         let done = now(job);
@@ -104,7 +107,7 @@ pub fn read_all(
     let (mut at, mut out) = (from, Vec::new());
     let end = log.log_end_offset();
     while at.is_before(end) {
-        let result = now(log.read(at, end, max_bytes, true)?.run())?;
+        let result = now(log.reads().read(at, end, max_bytes, true)?.run())?;
         let bytes = result.chunks.concat();
         assert!(
             !bytes.is_empty(),

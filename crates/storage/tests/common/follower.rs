@@ -203,7 +203,7 @@ impl Content {
             let header = header(batch);
             // The first of these offsets can be in a gap.
             for offset in [from, header.last_offset()] {
-                let read = log.read(offset, self.end(), 1, true);
+                let read = log.reads().read(offset, self.end(), 1, true);
                 let read = read.and_then(|plan| now(plan.run()));
                 if read.map_err(|error| error.to_string())?.chunks.concat() != *batch {
                     return Err(format!("a wrong batch at {offset}"));
@@ -250,6 +250,7 @@ pub fn reads_that_race_a_truncation() {
     let plan = |from| {
         follower
             .log
+            .reads()
             .read(Offset(from), NextOffset(16), 1, true)
             .unwrap()
     };
@@ -282,7 +283,7 @@ pub fn a_compaction_that_races_a_truncation() {
     let mut pass = model.start(1 << 20).unwrap();
     let replacement = now(pass.next(&Alone)).unwrap().unwrap();
     model.log = now(model.log.take().truncate(NextOffset(20))).unwrap().0;
-    assert!(!model.log.replace_segments(replacement));
+    assert!(!model.log.maintenance().replace_segments(replacement));
     assert!(matches!(
         now(pass.next(&Alone)),
         Err(CompactionError::Stopped)
@@ -296,7 +297,9 @@ pub fn records_after_a_truncation_are_dirty() {
     model.compact(1 << 20).unwrap();
     let (log, _) = now(model.log.take().truncate(NextOffset(15))).unwrap();
     assert_eq!(
-        log.dirt(NextOffset(15), Wall(0), &SETTINGS).from,
+        log.compaction()
+            .dirt(NextOffset(15), Wall(0), &SETTINGS)
+            .from,
         Offset(15)
     );
 }

@@ -153,7 +153,10 @@ impl Node {
 
     /// Syncs the logs at the same time.
     pub fn sync(&mut self, logs: &mut [Log<MemDisk>]) -> Vec<JobOutcome> {
-        let mut syncs = join_all(logs.iter_mut().map(|log| log.start_sync(true).unwrap()));
+        let mut syncs = join_all(
+            logs.iter_mut()
+                .map(|log| log.jobs().start_sync(true).unwrap()),
+        );
         let done = (&mut syncs).now_or_never().unwrap_or_else(|| {
             self.run_writer();
             now(syncs)
@@ -307,7 +310,7 @@ pub fn crashes_while_the_journal_refuses() {
 
 pub fn a_log_settles_before_its_state_changes() {
     let (node, mut log, mut story) = unsettled();
-    assert!(log.delete_records_before(Offset(1)));
+    assert!(log.maintenance().delete_records_before(Offset(1)));
     flush(&mut log, false);
     story.starts.push((0, 0, Offset(1)));
     assert_complete(&node.lose_power(), &story);

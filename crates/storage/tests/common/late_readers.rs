@@ -43,6 +43,7 @@ impl Topic {
         for offset in offsets {
             let plan = self
                 .log
+                .reads()
                 .read(Offset(offset), self.log.log_end_offset(), 1, true);
             assert!(now(plan.unwrap().run_among_many(&ahead)).unwrap().bytes > 930);
         }
@@ -116,7 +117,8 @@ pub fn a_batch_that_is_larger_than_the_cache_stays_for_a_while() {
     let is_in_memory = [10, 500_000, 10, 700_000].map(|bytes| {
         append(&mut log, &batch(1, 1, bytes, 100), 0);
         flush(&mut log, true);
-        !log.read(Offset(1), log.log_end_offset(), 1, true)
+        !log.reads()
+            .read(Offset(1), log.log_end_offset(), 1, true)
             .unwrap()
             .reads_file()
     });

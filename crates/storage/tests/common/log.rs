@@ -112,12 +112,12 @@ impl<D: Disk> Log<D> {
     }
 
     pub fn finish_job(&mut self, done: JobDone<D>) -> JobOutcome {
-        let outcome = self.log.finish_job(done);
+        let outcome = self.log.jobs().finish_job(done);
         self.heed(outcome)
     }
 
     pub fn finish_sync(&mut self, done: SyncDone<D>) -> JobOutcome {
-        let outcome = self.log.finish_sync(done);
+        let outcome = self.log.jobs().finish_sync(done);
         self.heed(outcome)
     }
 
@@ -135,15 +135,17 @@ impl<D: Disk> Log<D> {
 
     pub fn apply_retention(&mut self, now: Wall, high_watermark: NextOffset) -> Retained {
         self.log
+            .maintenance()
             .apply_retention(&self.state, high_watermark, now, 0)
     }
 
     pub fn checkpoint(&mut self, distance: u32) {
-        self.log.checkpoint(&self.state, distance);
+        self.log.maintenance().checkpoint(&self.state, distance);
     }
 
     pub fn checkpoint_in_memory(&mut self, high_watermark: NextOffset) {
         self.log
+            .maintenance()
             .checkpoint_in_memory(&self.state, 0, high_watermark);
     }
 

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use futures_util::future::BoxFuture;
 use records::Codec;
-use storage::upkeep::UpkeepDone;
+use storage::jobs::upkeep::UpkeepDone;
 use types::Offset;
 
 use super::compaction::{Alone, Model, SETTINGS};
@@ -37,13 +37,13 @@ impl Busy {
 
     /// Starts upkeep that deletes the records before `offset`.
     pub fn delete(&mut self, offset: i64) -> Option<BoxFuture<'static, UpkeepDone>> {
-        assert!(self.log.delete_records_before(Offset(offset)));
+        assert!(self.log.maintenance().delete_records_before(Offset(offset)));
         (self.story.starts).push((self.node.disk.op_count(), usize::MAX, Offset(offset)));
-        self.log.start_upkeep()
+        self.log.jobs().start_upkeep()
     }
 
     pub fn finish(&mut self, upkeep: BoxFuture<'static, UpkeepDone>) {
-        let outcome = self.log.finish_upkeep(now(upkeep));
+        let outcome = self.log.jobs().finish_upkeep(now(upkeep));
         assert_eq!(outcome.error, None);
         let at = self.node.disk.op_count();
         self.story.starts.push((at, at, outcome.log_start));
@@ -75,7 +75,7 @@ pub fn crashes_while_records_are_committed() {
         while let Some(upkeep) = next {
             (0..commits).for_each(|_| busy.commit());
             busy.finish(upkeep);
-            next = busy.log.start_upkeep();
+            next = busy.log.jobs().start_upkeep();
         }
         let first = super::dir().join("00000000000000000000.log");
         assert_eq!(busy.node.disk.read(&first), None);
@@ -100,7 +100,7 @@ pub fn the_start_is_never_after_the_durable_end() {
     let mut busy = Busy::new();
     busy.node.write(&mut busy.log, 100, &mut busy.story);
     let outcome = match busy.delete(5) {
-        Some(upkeep) => busy.log.finish_upkeep(now(upkeep)),
+        Some(upkeep) => busy.log.jobs().finish_upkeep(now(upkeep)),
         None => flush(&mut busy.log, false).unwrap(),
     };
     assert_eq!((outcome.log_start.0, outcome.durable.0), (5, 5));
@@ -119,7 +119,7 @@ pub fn a_job_repeats_what_has_failed() {
             busy.finish(upkeep);
             busy.node.disk.fail(None);
             failures += usize::from(busy.log.log_start_offset() == Offset(0));
-            assert!(busy.log.start_upkeep().is_none());
+            assert!(busy.log.jobs().start_upkeep().is_none());
             flush(&mut busy.log, false);
             busy.story.starts.push((0, 0, Offset(1)));
             assert_complete(&busy.node.lose_power(), &busy.story);
@@ -142,7 +142,7 @@ pub fn a_repaired_snapshot_stays() {
 pub fn a_kill_and_a_power_loss_during_a_deletion() {
     kill_then_lose_power(|model| {
         let end = model.log.log_end_offset().position();
-        assert!(model.log.delete_records_before(end));
+        assert!(model.log.maintenance().delete_records_before(end));
     });
 }
 
@@ -150,7 +150,7 @@ pub fn a_kill_and_a_power_loss_during_a_compaction() {
     kill_then_lose_power(|model| {
         let mut pass = model.start(1 << 20).unwrap();
         let replacement = now(pass.next(&Alone)).unwrap().unwrap();
-        assert!(model.log.replace_segments(replacement));
+        assert!(model.log.maintenance().replace_segments(replacement));
     });
 }
 

@@ -35,7 +35,12 @@ fn readers_get_the_batches_before_and_after_a_bad_sector() {
     let (end, ahead) = (log.log_end_offset(), ReadAhead::new(1 << 20, 8 << 10));
     let mut at = Offset(0);
     let error = loop {
-        match now(log.read(at, end, 10_000, true).unwrap().run_ahead(&ahead)) {
+        match now(log
+            .reads()
+            .read(at, end, 10_000, true)
+            .unwrap()
+            .run_ahead(&ahead))
+        {
             Ok(read) => at = read.headers().last().unwrap().next_offset().position(),
             Err(error) => break error,
         }

@@ -120,11 +120,11 @@ fn only_the_segment_that_is_read_is_asked_for_what_was_aborted() {
     let end = log.log_end_offset();
     let calls = |upto: NextOffset, read: &ReadResult| {
         let before = disk.calls();
-        let aborted = now(log.aborted_between(Offset(0), upto).run(read));
+        let aborted = now(log.reads().aborted_between(Offset(0), upto).run(read));
         assert_eq!(aborted, Ok(Vec::new()));
         disk.calls() - before
     };
-    let plan = log.read(Offset(0), end, 1 << 20, true).unwrap();
+    let plan = log.reads().read(Offset(0), end, 1 << 20, true).unwrap();
     let (upto, read) = (plan.end_max().unwrap(), now(plan.run()).unwrap());
     assert!(NextOffset(0) < upto && upto < NextOffset(8), "{upto}");
     let unknown = ReadResult::default();
@@ -172,9 +172,9 @@ fn the_largest_time_is_found_in_one_pass_whatever_a_batch_says() {
     append(&mut log, &understated(&[5, i64::MAX, 7, i64::MAX]), 0);
     flush(&mut log, true).unwrap();
     // The log starts within its segment now.
-    assert!(log.delete_records_before(Offset(1)));
+    assert!(log.maintenance().delete_records_before(Offset(1)));
     flush(&mut log, true).unwrap();
-    let plan = log.offset_of_max_timestamp(NextOffset(4), 1 << 20);
+    let plan = log.reads().offset_of_max_timestamp(NextOffset(4), 1 << 20);
     let found = now(plan.unwrap().run(&mut ())).unwrap().unwrap();
     let found = (found.timestamp.0, found.offset, found.leader_epoch);
     assert_eq!(found, (i64::MAX, Offset(1), LeaderEpoch(0)));

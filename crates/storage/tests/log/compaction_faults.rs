@@ -114,6 +114,7 @@ fn a_swap_continues_after_a_lack_of_file_descriptors() {
         assert!(
             model
                 .log
+                .maintenance()
                 .replace_segments(now(pass.next(&Alone)).unwrap().unwrap())
         );
         let failing = model.disk.calls() + call;
@@ -122,7 +123,7 @@ fn a_swap_continues_after_a_lack_of_file_descriptors() {
         if model.disk.calls() < failing {
             break;
         }
-        model.log.look_for_room();
+        model.log.jobs().look_for_room();
         flush(&mut model.log, true);
         assert_eq!(model.log.health(), Health::Online, "call {call}");
         model.restart(false);
@@ -135,13 +136,14 @@ fn a_read_tells_a_lost_file_from_a_deleted_one_and_from_a_lack_of_descriptors() 
     let plan = |from| {
         model
             .log
+            .reads()
             .read(Offset(from), NextOffset(2), 1, true)
             .unwrap()
     };
     let [starved, deleted, lost] = [0, 0, 1].map(plan);
     fail(&model, 1);
     assert_eq!(now(starved.run()), Err(ReadError::Starved));
-    model.log.delete_records_before(Offset(1));
+    model.log.maintenance().delete_records_before(Offset(1));
     flush(&mut model.log, true);
     assert_eq!(now(deleted.run()), Err(ReadError::Gone));
     model.disk.remove(&segment(1));
@@ -166,7 +168,7 @@ fn a_pass_that_fails_once_leaves_no_file_and_no_skipped_segment() {
             only: None,
         }));
         match now(pass.next(&Alone)) {
-            Err(error) => model.log.finish_compaction(Err(&error)),
+            Err(error) => model.log.maintenance().finish_compaction(Err(&error)),
             Ok(_) if model.disk.calls() < from => break,
             Ok(_) => continue,
         }
@@ -207,6 +209,7 @@ fn a_search_by_time_does_not_skip_damage() {
     model.disk.damage(&segment(0), |bytes| bytes[70] ^= 1);
     let plan = model
         .log
+        .reads()
         .offset_for_timestamp(TimestampMs(0), NextOffset(2), 1 << 20);
     assert_eq!(
         now(plan.unwrap().run(&mut ())).unwrap().unwrap().offset,
@@ -217,7 +220,10 @@ fn a_search_by_time_does_not_skip_damage() {
 #[test]
 fn the_largest_time_is_that_of_a_readable_record() {
     let latest = |model: &Model, end| {
-        let plan = model.log.offset_of_max_timestamp(NextOffset(end), 1 << 20);
+        let plan = model
+            .log
+            .reads()
+            .offset_of_max_timestamp(NextOffset(end), 1 << 20);
         now(plan.unwrap().run(&mut ()))
             .unwrap()
             .map(|it| it.offset.0)
@@ -277,7 +283,7 @@ fn a_wrong_read_does_not_get_into_the_new_segment() {
         let reached = now(model.start(1 << 20).unwrap().next(&pace));
         pace.flip();
         match reached {
-            Ok(merged) => assert!(model.log.replace_segments(merged.unwrap())),
+            Ok(merged) => assert!(model.log.maintenance().replace_segments(merged.unwrap())),
             Err(error) => errors.push(error.to_string()),
         }
         flush(&mut model.log, true);

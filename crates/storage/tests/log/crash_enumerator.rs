@@ -223,7 +223,7 @@ fn garbage_in_torn_sectors() {
             let durable = durable.map(|(_, end)| *end).max().unwrap_or_default();
             assert!(log.log_end_offset() >= durable, "{recovered:?}");
             for (base, next, stored) in &run.story.appended {
-                let Ok(plan) = log.read(*base, *next, 1, true) else {
+                let Ok(plan) = log.reads().read(*base, *next, 1, true) else {
                     damaged += 1;
                     continue;
                 };

@@ -66,7 +66,7 @@ fn damage_to_any_acknowledged_batch_is_damage_and_never_a_torn_tail() {
             assert!(recovered.clean && recovered.alarms.len() == 1);
             assert!(recovered.alarms[0].contains("found by an earlier start"));
             for (base, _, stored) in &all {
-                let read = log.read(*base, NextOffset(10), 1, true);
+                let read = log.reads().read(*base, NextOffset(10), 1, true);
                 if range.from <= *base && base.is_before(range.to) {
                     assert!(matches!(read, Err(ReadError::Faulty { .. })), "{case}");
                 } else {
@@ -82,7 +82,7 @@ fn damage_to_any_acknowledged_batch_is_damage_and_never_a_torn_tail() {
             assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(11));
             let (log, again) = open(&disk, &config).unwrap();
             assert_eq!(again.faulty, recovered.faulty, "{case}");
-            let read = log.read(more.0, NextOffset(11), 1, true).unwrap();
+            let read = log.reads().read(more.0, NextOffset(11), 1, true).unwrap();
             assert_eq!(now(read.run()).unwrap().chunks.concat(), more.2);
         }
     }
@@ -147,7 +147,7 @@ fn a_lost_segment_is_a_hole_and_not_the_end() {
     assert_eq!(recovered.faulty[0].from, Offset(0));
     let to = recovered.faulty[0].to;
     assert!(matches!(
-        log.read(Offset(0), to, 1, true),
+        log.reads().read(Offset(0), to, 1, true),
         Err(ReadError::Faulty { .. })
     ));
     assert!(!read_all(&log, to.position(), 900).unwrap().is_empty());
@@ -191,7 +191,7 @@ fn side_files_are_rebuilt_when_they_are_wrong() {
             let (mut log, recovered) = open(&disk, &config).unwrap();
             assert_eq!(recovered.faulty, []);
             let bytes = read_all(&log, Offset(0), 900).unwrap();
-            assert_eq!(log.save_rebuilt_indexes(), !gone);
+            assert_eq!(log.maintenance().save_rebuilt_indexes(), !gone);
             flush(&mut log, false);
             assert_eq!(disk.read(&path).unwrap(), good, "{name}");
             assert_eq!(
@@ -269,7 +269,7 @@ fn a_segment_that_lost_its_bytes_is_a_loss_even_without_a_state() {
                     .any(|alarm| alarm.contains("damaged"))
             );
             assert!(matches!(
-                log.read(from, NextOffset(10), 900, true),
+                log.reads().read(from, NextOffset(10), 900, true),
                 Err(ReadError::Faulty { .. })
             ));
             read_all(&log, to.position(), 900).unwrap();
@@ -313,7 +313,7 @@ fn claims_and_state_that_are_damaged_prove_nothing() {
                 let (disk, _) = ten(&config);
                 let (mut log, _) = open(&disk, &config).unwrap();
                 for start in [3, 8] {
-                    assert!(log.delete_records_before(Offset(start)));
+                    assert!(log.maintenance().delete_records_before(Offset(start)));
                     assert_eq!(flush(&mut log, true).unwrap().log_start, Offset(start));
                 }
                 if stop {
@@ -330,7 +330,7 @@ fn claims_and_state_that_are_damaged_prove_nothing() {
                     assert_eq!(recovered.log_end, NextOffset(10), "{case} {again}");
                     assert_eq!(recovered.faulty, [], "{case}");
                     assert!(matches!(
-                        log.read(Offset(7), NextOffset(10), 1, true),
+                        log.reads().read(Offset(7), NextOffset(10), 1, true),
                         Err(ReadError::OutOfRange { .. })
                     ));
                     read_all(&log, Offset(8), 900).unwrap();
@@ -348,7 +348,7 @@ fn claims_and_state_that_are_damaged_prove_nothing() {
     // If both are missing, this is reported.
     let (disk, _) = ten(&config);
     let (mut log, _) = open(&disk, &config).unwrap();
-    log.delete_records_before(Offset(2));
+    log.maintenance().delete_records_before(Offset(2));
     flush(&mut log, true).unwrap();
     for name in ["log-state", "log-start"] {
         disk.damage(&dir().join(name), |bytes| bytes.fill(0x5a));
@@ -498,7 +498,7 @@ fn an_unreadable_end_keeps_the_log_closed_until_somebody_gives_it_up() {
     assert_eq!(given_up.records, [FaultyRange { from, to }]);
     assert_eq!((recovered.log_end, recovered.faulty), (to, vec![]));
     for (base, _, stored) in all.iter().take_while(|(base, ..)| *base < from) {
-        let read = log.read(*base, to, 1, true).unwrap();
+        let read = log.reads().read(*base, to, 1, true).unwrap();
         assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
     }
 }

@@ -43,12 +43,12 @@ impl Killed {
                 write(&mut log, &mut draw, &mut batches, false);
             }
             if draw.below(2) == 0 {
-                let sync = log.start_sync(true).unwrap();
+                let sync = log.jobs().start_sync(true).unwrap();
                 write(&mut log, &mut draw, &mut batches, false);
                 log.finish_sync(now(sync));
                 confirmed = log.durable_end();
             }
-            let sync = log.start_sync(true).unwrap();
+            let sync = log.jobs().start_sync(true).unwrap();
             log.finish_sync(now(sync));
         }
         assert_eq!(log.durable_end(), log.log_end_offset());
@@ -80,7 +80,10 @@ impl Killed {
         for (base, next, stored) in &self.batches {
             let is_told = (recovered.faulty.iter())
                 .any(|range| range.from.end_before() < *next && base.is_before(range.to));
-            let read = log.read(*base, *next, 1, true).map(|plan| now(plan.run()));
+            let read = log
+                .reads()
+                .read(*base, *next, 1, true)
+                .map(|plan| now(plan.run()));
             match read {
                 Ok(Ok(read)) if !is_told && read.chunks.concat() == *stored => {}
                 Err(_) if is_told => {}

@@ -82,7 +82,7 @@ fn deferred_writes_have_a_limit_of_memory() {
     let from = busy.node.disk.op_count();
     for log in &mut logs {
         busy.node.append(log, 100, &mut Story::default());
-        let job = log.start_job(Goal::Prepare).unwrap();
+        let job = log.jobs().start_job(Goal::Prepare).unwrap();
         log.finish_job(now(job));
     }
     // Each has a buffer of 8 KiB, and half of a ring has 256 KiB.

@@ -50,7 +50,7 @@ fn a_segment_that_ends_before_the_log_start_leaves_no_transaction_open() {
     let before_marker = model.log.size_bytes() as usize;
     model.end(10, TransactionResult::Commit);
     flush(&mut model.log, true);
-    assert!(model.log.delete_records_before(Offset(2)));
+    assert!(model.log.maintenance().delete_records_before(Offset(2)));
     flush(&mut model.log, true);
     let disk = &model.disk;
     disk.damage(&segment(0), |bytes| bytes.truncate(before_marker));
@@ -71,7 +71,12 @@ fn three_segments(deleted: i64) -> Model {
         model.log.roll(&state, Wall(0));
         flush(&mut model.log, true);
     }
-    assert!(model.log.delete_records_before(Offset(deleted)));
+    assert!(
+        model
+            .log
+            .maintenance()
+            .delete_records_before(Offset(deleted))
+    );
     flush(&mut model.log, true);
     model
 }

@@ -56,12 +56,15 @@ fn workload(disk: &MemDisk, config: &LogConfig, told: &mut Told) -> Result<(), S
         }
         if i == 7 {
             told.asked_start = log.written_end().position().min(Offset(3));
-            log.delete_records_before(Offset(3));
+            log.maintenance().delete_records_before(Offset(3));
         }
         if i % 3 == 1 {
             continue;
         }
-        while let Some(job) = log.start_job(if i % 2 == 0 { Goal::Sync } else { Goal::Write }) {
+        while let Some(job) =
+            log.jobs()
+                .start_job(if i % 2 == 0 { Goal::Sync } else { Goal::Write })
+        {
             let done = now(job);
             let outcome = log.finish_job(done);
             assert!(outcome.durable >= told.durable, "what is durable stays");
@@ -127,10 +130,10 @@ fn fenced(log: &mut Log<MemDisk>) {
     let base = log.log_end_offset().position();
     let refused = log.append(&bytes, &header, base, LeaderEpoch(9), Wall(0));
     assert_eq!(refused, Err(AppendError::Offline));
-    assert!(log.start_job(Goal::Sync).is_none());
+    assert!(log.jobs().start_job(Goal::Sync).is_none());
     let start = log.log_start_offset();
     assert!(matches!(
-        log.read(start, NextOffset(99), 1, true),
+        log.reads().read(start, NextOffset(99), 1, true),
         Err(ReadError::Offline)
     ));
 }
@@ -300,7 +303,7 @@ fn refused_batches_leave_no_trace() {
     let done = log
         .append(&bytes, &header, base, LeaderEpoch(2), Wall(0))
         .unwrap();
-    let read = log.read(base, NextOffset(4), 1, true).unwrap();
+    let read = log.reads().read(base, NextOffset(4), 1, true).unwrap();
     let stored = now(read.run()).unwrap().chunks.concat();
     records::layout::verify_crc(&stored).unwrap();
     let stored = BatchHeader::parse(&stored).unwrap();
@@ -323,9 +326,9 @@ fn an_idle_log_gives_its_memory_back() {
         append(&mut log, &batch(i, 1, 1000, 5), 0);
     }
     flush(&mut log, true).unwrap();
-    assert!(log.memory_bytes() > 2 << 20);
+    assert!(log.contents().memory_bytes() > 2 << 20);
     log.release_idle();
-    let memory = log.memory_bytes();
+    let memory = log.contents().memory_bytes();
     assert!(memory < 48 << 10, "{memory} bytes");
     assert_eq!(
         read_all(&log, Offset(0), 1 << 20).unwrap().len() as u64,
@@ -340,12 +343,21 @@ fn a_disk_that_forgets_is_found_by_reads() {
     let (disk, _) = ten(&config);
     let (log, _) = open(&disk, &config).unwrap();
     disk.damage(&segment(0), |bytes| bytes.truncate(700));
-    let plan = log.read(Offset(2), NextOffset(10), 1, true).unwrap();
+    let plan = log
+        .reads()
+        .read(Offset(2), NextOffset(10), 1, true)
+        .unwrap();
     assert!(matches!(now(plan.run()), Err(ReadError::Faulty { .. })));
     disk.remove(&segment(0));
     let (log, _) = open(&disk, &config).unwrap();
     let file = now(disk.open(&segment(0), OpenOptions::READ));
-    assert!(file.is_err() && log.read(Offset(2), NextOffset(10), 1, true).is_err());
+    assert!(
+        file.is_err()
+            && log
+                .reads()
+                .read(Offset(2), NextOffset(10), 1, true)
+                .is_err()
+    );
     let lengths = now(async {
         disk.open(&dir().join("log-state"), OpenOptions::READ)
             .await?

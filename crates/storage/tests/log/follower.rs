@@ -214,7 +214,7 @@ fn a_log_with_an_unreadable_end_is_replaced() {
 fn a_truncation_keeps_a_start_inside_a_batch() {
     for (to, start, end) in [(10, 7, 10), (8, 7, 8), (7, 7, 7), (2, 2, 2)] {
         let mut follower = three_segments();
-        follower.log.delete_records_before(Offset(7));
+        follower.log.maintenance().delete_records_before(Offset(7));
         for found in [follower.truncate(to), follower.reopen()] {
             assert_eq!((found.log_start.0, found.log_end.0), (start, end));
         }

@@ -82,7 +82,7 @@ fn free(disk: &MemDisk) -> u64 {
 #[test]
 fn without_what_is_kept_back_nothing_makes_room() {
     let (disk, mut log, _) = full();
-    log.delete_records_before(Offset(30));
+    log.maintenance().delete_records_before(Offset(30));
     let outcome = flush(&mut log, true).unwrap();
     assert!(matches!(outcome.error, Some(JobError::Full(_))));
     assert_eq!(outcome.log_start, Offset(0), "nothing is claimed");
@@ -95,7 +95,7 @@ fn delete_records_makes_room_on_a_full_disk() {
     let room = now(reserve.look(true)).unwrap();
     assert!(room.is_low(), "appends of clients are refused meanwhile");
     assert!(!reserve.is_held());
-    log.delete_records_before(Offset(30));
+    log.maintenance().delete_records_before(Offset(30));
     let outcome = flush(&mut log, true).unwrap();
     assert_eq!((outcome.error, outcome.log_start), (None, Offset(30)));
     assert!(free(&disk) > RESERVE / 2, "segments went, too");
@@ -131,7 +131,10 @@ fn a_batch_that_is_half_written_when_room_ends_is_as_if_it_never_was() {
     for i in 0..16 {
         written.push(append(&mut log, &batch(i, 1, 700_000, 100), 0).2);
     }
-    let job = log.start_job(Goal::Write).expect("there is much to write");
+    let job = log
+        .jobs()
+        .start_job(Goal::Write)
+        .expect("there is much to write");
     let outcome = log.finish_job(now(job));
     assert_eq!(outcome.error, None);
     let kept = log.written_end();
@@ -366,7 +369,7 @@ fn logs_preallocate_a_tenth_of_the_disk_together_and_give_it_back() {
     write(&mut all[..10]);
     space.limit_preallocation(DISK, 0);
     for log in &mut all {
-        if log.give_back_space() {
+        if log.maintenance().give_back_space() {
             assert_eq!(flush(log, true).unwrap().error, None);
         }
     }

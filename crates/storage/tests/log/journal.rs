@@ -55,18 +55,18 @@ fn many_small_batches_use_the_journal_if_somebody_waits() {
         node.commit(&mut log, 100, story);
         for _ in 0..50 {
             node.write(&mut log, 1_000, story);
-            log.drop_cache();
+            log.jobs().drop_cache();
         }
-        assert!(log.unsynced_bytes() > 32 << 10);
+        assert!(log.jobs().unsynced_bytes() > 32 << 10);
         let before = node.disk.op_count();
-        let mut sync = log.start_sync(is_awaited).unwrap();
+        let mut sync = log.jobs().start_sync(is_awaited).unwrap();
         let done = (&mut sync).now_or_never().unwrap_or_else(|| {
             node.run_writer();
             now(sync)
         });
         let end = log.finish_sync(done).durable;
         assert_eq!(syncs_since(&node, before) == 1, is_awaited);
-        log.drop_cache();
+        log.jobs().drop_cache();
         assert_eq!(log.cached_bytes(), 0);
         let node = Node::start(node.lose_power());
         assert_eq!(node.try_open(0).unwrap().log_end_offset(), end);
@@ -108,15 +108,15 @@ fn is_served(is_slow: bool, bytes: usize, then: fn(&mut Node, &mut common::Log<M
         node.commit(&mut busy, 100, story);
     }
     node.write(&mut busy, 100, story);
-    let mut sync = busy.start_sync(true).unwrap();
+    let mut sync = busy.jobs().start_sync(true).unwrap();
     assert!((&mut sync).now_or_never().is_none());
     node.append(&mut busy, bytes, story);
-    busy.announce_sync(NextOffset(5));
+    busy.jobs().announce_sync(NextOffset(5));
     node.run_writer();
     busy.finish_sync(now(sync));
 
     node.write(&mut other, 100, story);
-    let mut sync = other.start_sync(true).unwrap();
+    let mut sync = other.jobs().start_sync(true).unwrap();
     assert!((&mut sync).now_or_never().is_none());
     node.run_writer();
     then(&mut node, &mut busy);
@@ -139,7 +139,9 @@ fn a_slow_journal_waits_a_millisecond_for_an_announced_entry() {
 fn the_journal_does_not_wait_without_need() {
     assert!(is_served(false, 100, |_, _| {}), "a fast disk");
     assert!(is_served(true, 300_000, |_, _| {}), "too large");
-    assert!(is_served(true, 100, |_, log| log.announce_sync(NextOffset(0))));
+    assert!(is_served(true, 100, |_, log| log
+        .jobs()
+        .announce_sync(NextOffset(0))));
 }
 
 #[test]
@@ -285,7 +287,13 @@ fn a_cancelled_sync_counts_as_a_failed_one() {
         partial: false,
         only: Some("sync"),
     }));
-    assert!(log.start_job(Goal::Sync).unwrap().now_or_never().is_none());
+    assert!(
+        log.jobs()
+            .start_job(Goal::Sync)
+            .unwrap()
+            .now_or_never()
+            .is_none()
+    );
     node.disk.fail(None);
     drop(log);
     let disk = node.disk.clone();

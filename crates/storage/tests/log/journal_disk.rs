@@ -255,7 +255,7 @@ fn logs_bypass_a_slow_disk_until_it_recovers() {
     for _ in 0..3 {
         assert_eq!(troubles(&node), "");
         node.write(&mut log, 100, &mut Story::default());
-        let mut sync = log.start_sync(true).unwrap();
+        let mut sync = log.jobs().start_sync(true).unwrap();
         assert!((&mut sync).now_or_never().is_none());
         let held = node.disk.hold_next_write();
         node.run_writer();

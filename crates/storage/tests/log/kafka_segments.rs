@@ -216,6 +216,7 @@ fn a_kafka_log_goes_on_as_ours() {
         append(&mut log, &more, 5);
         assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(123));
         let found = now(log
+            .reads()
             .offset_for_timestamp(TimestampMs(1_795_246_200_001), NextOffset(123), 1 << 20)
             .unwrap()
             .run(&mut ()));

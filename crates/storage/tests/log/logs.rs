@@ -47,8 +47,8 @@ fn append(log: &mut Log<MemDisk>) {
 fn left_behind(logs: &Logs<MemDisk>, topic: u8) {
     let mut log = open(logs, topic).unwrap();
     append(&mut log);
-    let job = log.start_job(Goal::Sync).unwrap();
-    assert_eq!(log.finish_job(now(job)).error, None);
+    let job = log.jobs().start_job(Goal::Sync).unwrap();
+    assert_eq!(log.jobs().finish_job(now(job)).error, None);
 }
 
 fn directories(disk: &MemDisk) -> Vec<String> {
@@ -73,7 +73,7 @@ fn a_new_topic_waits_until_the_old_one_and_its_jobs_are_gone() {
     let (disk, logs) = node();
     let mut old = open(&logs, 1).unwrap();
     append(&mut old);
-    let job = old.start_job(Goal::Sync).unwrap();
+    let job = old.jobs().start_job(Goal::Sync).unwrap();
     let mut new = Box::pin(logs.open(identity(2), config(), Wall(0)));
     assert!(new.as_mut().now_or_never().is_none());
     now(logs.delete(old)).unwrap();
@@ -184,11 +184,14 @@ fn many_logs_that_are_used_at_once_keep_the_limit_of_open_files() {
     all.iter_mut().for_each(append);
     let jobs: Vec<_> = all
         .iter_mut()
-        .map(|log| log.start_job(Goal::Write))
+        .map(|log| log.jobs().start_job(Goal::Write))
         .collect();
     for (log, job) in all.iter_mut().zip(jobs) {
-        assert_eq!(log.finish_job(now(job.unwrap())).error, None);
-        let read = log.read(types::Offset(0), NextOffset(1), 1, true).unwrap();
+        assert_eq!(log.jobs().finish_job(now(job.unwrap())).error, None);
+        let read = log
+            .reads()
+            .read(types::Offset(0), NextOffset(1), 1, true)
+            .unwrap();
         assert!(now(read.run()).unwrap().bytes > 0);
     }
     assert!(

@@ -36,7 +36,10 @@ fn a_batch_of_another_partition_is_never_served() {
     disk.damage(&segment(0), put);
     let (mut log, recovered) = open(&disk, &config).unwrap();
     assert_eq!(recovered.faulty, []);
-    let plan = log.read(Offset(1), NextOffset(10), 1, true).unwrap();
+    let plan = log
+        .reads()
+        .read(Offset(1), NextOffset(10), 1, true)
+        .unwrap();
     let error = now(plan.run()).unwrap_err();
     let ReadError::Faulty { from, to, .. } = error else {
         panic!("{error}")
@@ -46,7 +49,14 @@ fn a_batch_of_another_partition_is_never_served() {
     assert_eq!(flush(&mut log, true).unwrap().error, None);
     let (log, recovered) = open(&disk, &config).unwrap();
     assert_eq!(recovered.faulty.len(), 1);
-    assert!(now(log.read(Offset(0), NextOffset(10), 1, true).unwrap().run()).is_ok());
+    assert!(
+        now(log
+            .reads()
+            .read(Offset(0), NextOffset(10), 1, true)
+            .unwrap()
+            .run())
+        .is_ok()
+    );
     // In the active segment, recovery finds it.
     let config = LogConfig {
         segment_bytes: 1 << 20,
@@ -57,7 +67,11 @@ fn a_batch_of_another_partition_is_never_served() {
     let (log, recovered) = open(&disk, &config).unwrap();
     assert_eq!(log.log_end_offset(), NextOffset(10));
     assert_eq!(recovered.faulty.len(), 1);
-    assert!(log.read(Offset(1), NextOffset(10), 1, true).is_err());
+    assert!(
+        log.reads()
+            .read(Offset(1), NextOffset(10), 1, true)
+            .is_err()
+    );
 }
 
 /// The alarm must say that the batch is valid but at a wrong place.
@@ -102,7 +116,7 @@ fn a_batch_that_claims_more_offsets_than_it_has_does_not_move_the_end() {
         assert_eq!(recovered.faulty, [FaultyRange { from, to }]);
         assert_eq!(recovered.torn_bytes, 0);
         for (base, _, stored) in all.iter().filter(|(base, ..)| *base != from) {
-            let read = log.read(*base, NextOffset(10), 1, true).unwrap();
+            let read = log.reads().read(*base, NextOffset(10), 1, true).unwrap();
             assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
         }
         // Appends continue at the old end, and a second start finds the same.
@@ -160,7 +174,7 @@ fn a_batch_of_another_log_in_the_place_of_one_is_that_batch_lost() {
             assert_eq!(recovered.torn_bytes, 0, "{case}");
             for (at, _, stored) in &all {
                 if *at < from || *at >= to.position() {
-                    let read = log.read(*at, NextOffset(10), 1, true).unwrap();
+                    let read = log.reads().read(*at, NextOffset(10), 1, true).unwrap();
                     let read = now(read.run()).unwrap().chunks.concat();
                     assert_eq!(read, *stored, "{case}, {at}");
                 }
@@ -202,7 +216,7 @@ fn a_block_of_another_log_is_damaged_as_a_whole() {
             for (number, (base, next, stored)) in all.iter().enumerate() {
                 let (from, to) = (position(&all, number), position(&all, number + 1));
                 let is_hit = from < at + 4096 && at < to;
-                match log.read(*base, *next, 1, true) {
+                match log.reads().read(*base, *next, 1, true) {
                     Ok(read) => {
                         assert!(!is_hit, "{base} is read, {case}");
                         assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored, "{case}");
@@ -306,7 +320,7 @@ fn a_read_after_damage_starts_where_recovery_went_on() {
         bytes[position(&all, 3) + 100..][..foreign.len()].copy_from_slice(&foreign);
     });
     let (log, _) = open(&disk, &config).unwrap();
-    let read = log.read(*base, *next, 1, true).unwrap();
+    let read = log.reads().read(*base, *next, 1, true).unwrap();
     assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
 }
 

@@ -113,7 +113,7 @@ impl Case {
         let (ahead, mut position, mut served) = (ReadAhead::new(1 << 20, 1024), 0, 0);
         for (base, next, stored) in &self.written {
             let at = Offset(base.0 + self.draw.below((next.0 - base.0) as usize) as i64);
-            let plan = self.log.read(at, end, self.draw.below(1000), true);
+            let plan = self.log.reads().read(at, end, self.draw.below(1000), true);
             match plan.and_then(|plan| now(plan.run_ahead(&ahead))) {
                 Ok(read) => {
                     let is_right = all[position..].starts_with(&read.chunks.concat());

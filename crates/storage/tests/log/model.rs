@@ -154,7 +154,7 @@ impl Model {
             Action::DeleteBefore { offset } => {
                 let offset = i64::from(offset) % (self.end() + 1);
                 let offset = offset.min(self.log.written_end().0);
-                let moved = self.log.delete_records_before(Offset(offset));
+                let moved = self.log.maintenance().delete_records_before(Offset(offset));
                 assert_eq!(moved, offset > self.wanted);
                 self.wanted = self.wanted.max(offset);
             }
@@ -181,7 +181,7 @@ impl Model {
                 self.wanted = wanted;
             }
             Action::ReleaseIdle => self.log.release_idle(),
-            Action::DropCache => self.log.drop_cache(),
+            Action::DropCache => self.log.jobs().drop_cache(),
             Action::Checkpoint => self.log.checkpoint(0),
             Action::Stop => self.stop(),
             Action::Kill => self.kill(),
@@ -272,7 +272,7 @@ impl Model {
     }
 
     fn read(&mut self, from: Offset, max: NextOffset, bytes: usize, min_one: bool) {
-        let plan = self.log.read(from, max, bytes, min_one);
+        let plan = self.log.reads().read(from, max, bytes, min_one);
         if from.0 < self.start || from.0 > self.end() {
             assert!(
                 matches!(plan, Err(ReadError::OutOfRange { .. })),
@@ -303,6 +303,7 @@ impl Model {
         let end = self.log.log_end_offset();
         let plan = self
             .log
+            .reads()
             .offset_for_timestamp(TimestampMs(timestamp), end, 1 << 20)
             .unwrap();
         let found = now(plan.run(&mut ())).unwrap();
@@ -325,7 +326,11 @@ impl Model {
         }
         let found = found.map(|at| (at.offset.0, at.timestamp.0, at.leader_epoch.0));
         assert_eq!(found, expected, "first record at or after {timestamp}");
-        let plan = self.log.offset_of_max_timestamp(end, 1 << 20).unwrap();
+        let plan = self
+            .log
+            .reads()
+            .offset_of_max_timestamp(end, 1 << 20)
+            .unwrap();
         let found = now(plan.run(&mut ())).unwrap();
         assert_eq!(
             found.map(|at| (at.offset.0, at.timestamp.0)),
@@ -383,10 +388,14 @@ impl Model {
         let mut bytes = 0;
         for batch in self.list.iter().rev() {
             bytes += batch.bytes.len() as u64;
-            assert!(log.bytes_min_from(Offset(batch.base)) <= bytes);
+            assert!(log.contents().bytes_min_from(Offset(batch.base)) <= bytes);
         }
-        assert_eq!(log.bytes_min_from(log.log_end_offset().position()), 0);
-        assert_eq!(log.bytes_min_from(Offset(0)), log.size_bytes());
+        assert_eq!(
+            log.contents()
+                .bytes_min_from(log.log_end_offset().position()),
+            0
+        );
+        assert_eq!(log.contents().bytes_min_from(Offset(0)), log.size_bytes());
         // The leader epochs must be those of the batches.
         if self.start == self.end() {
             return;

@@ -34,7 +34,9 @@ fn read(
     from: Offset,
     max_bytes: usize,
 ) -> Result<(Vec<u8>, Offset), ReadError> {
-    let plan = log.read(from, log.log_end_offset(), max_bytes, true)?;
+    let plan = log
+        .reads()
+        .read(from, log.log_end_offset(), max_bytes, true)?;
     let bytes = now(plan.run_ahead(ahead))?.chunks.concat();
     let last = records::Batches::new(bytes.clone().into()).last();
     let next = last.map_or(from, |last| last.unwrap().header().next_offset().position());
@@ -130,7 +132,9 @@ fn a_batch_that_cannot_fit_is_not_read() {
     };
     let log = written(&disk, &config, &[30_000, 30_000, 3, 30_000]);
     let read = |from, max_bytes, min_one| {
-        let plan = log.read(Offset(from), log.log_end_offset(), max_bytes, min_one);
+        let plan = log
+            .reads()
+            .read(Offset(from), log.log_end_offset(), max_bytes, min_one);
         now(plan.unwrap().run()).ok().map(|read| read.bytes > 0)
     };
     assert_eq!(
@@ -180,7 +184,10 @@ fn one_of_many_reads_takes_no_piece_and_still_spares_the_disk() {
     let [first, second] = [(); 2].map(|()| {
         let (before, mut at, mut reads) = (disk.direct_reads(), Offset(0), 0);
         while at.is_before(log.log_end_offset()) {
-            let plan = log.read(at, log.log_end_offset(), 3_000, true).unwrap();
+            let plan = log
+                .reads()
+                .read(at, log.log_end_offset(), 3_000, true)
+                .unwrap();
             let bytes = now(plan.run_among_many(&ahead)).unwrap().chunks.concat();
             let last = records::Batches::new(bytes.into()).last().unwrap();
             at = last.unwrap().header().next_offset().position();
@@ -248,7 +255,7 @@ fn damage_is_told_by_the_read_that_meets_it() {
     disk.damage(&path, |file| file[5000] ^= 1);
     let ahead = ahead();
     let (mut at, told) = (Offset(0), |at| {
-        let plan = log.read(at, log.log_end_offset(), 1000, true);
+        let plan = log.reads().read(at, log.log_end_offset(), 1000, true);
         now(plan.unwrap().run())
     });
     let error = loop {
@@ -267,7 +274,10 @@ fn memory_is_counted_until_its_last_reader_is_done() {
     // Memory for one piece.
     let ahead = ReadAhead::new(6_000, PIECE);
     let (_, at) = read(&log, &ahead, Offset(0), 600).unwrap();
-    let plan = log.read(at, log.log_end_offset(), 600, true).unwrap();
+    let plan = log
+        .reads()
+        .read(at, log.log_end_offset(), 600, true)
+        .unwrap();
     let held = now(plan.run_ahead(&ahead)).unwrap();
     ahead.forget_idle();
     ahead.forget_idle();
@@ -315,7 +325,8 @@ fn prepared_reads_leave_memory_for_pieces() {
         let disk = MemDisk::default();
         let log = written(&disk, &large, &[99; 3]);
         let plan = |from| {
-            log.read(Offset(from), log.log_end_offset(), 250, false)
+            log.reads()
+                .read(Offset(from), log.log_end_offset(), 250, false)
                 .unwrap()
         };
         now(plan(0).run_among_many(&ahead)).unwrap();
@@ -333,7 +344,10 @@ fn pieces_that_were_read_make_room() {
     let log = indexed(&disk, 41, 5_000);
     let ahead = ReadAhead::new(60_000, 4_096);
     let read = |from| {
-        let plan = log.read(Offset(from), NextOffset(41), 6_000, true).unwrap();
+        let plan = log
+            .reads()
+            .read(Offset(from), NextOffset(41), 6_000, true)
+            .unwrap();
         now(plan.run_ahead(&ahead)).map(drop)
     };
     (0..30).try_for_each(read).unwrap();
@@ -344,7 +358,11 @@ fn pieces_that_were_read_make_room() {
 #[test]
 fn a_read_of_the_last_batch_expects_few_bytes() {
     let log = indexed(&MemDisk::default(), 40, 1_000);
-    let plan = |from, bytes| log.read(Offset(from), NextOffset(40), bytes, true).unwrap();
+    let plan = |from, bytes| {
+        log.reads()
+            .read(Offset(from), NextOffset(40), bytes, true)
+            .unwrap()
+    };
     assert_eq!(plan(0, 10_000).rest(), Some(Rest::BeyondLimit(10_000)));
     let last = plan(39, 10_000);
     assert!(last.end_max().is_some(), "it is read from the file");

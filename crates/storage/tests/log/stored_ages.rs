@@ -16,15 +16,15 @@ fn ages_add_up_over_clean_stops_and_a_truncation_makes_later_batches_new() {
         append(&mut log, &batch(number, 1, 10, 0), 0);
     }
     flush(&mut log, true);
-    log.age(0, DAY_MS, true, Wall(5));
+    log.maintenance().age(0, DAY_MS, true, Wall(5));
     for _ in 0..24 {
         assert_eq!(log.mark_of_age(DAY_MS), None);
-        log.age(DAY_MS / 24, DAY_MS, true, Wall(6));
+        log.maintenance().age(DAY_MS / 24, DAY_MS, true, Wall(6));
         now(log.close()).unwrap();
         log = open(&disk, &config()).unwrap().0;
     }
     assert_eq!(log.mark_of_age(DAY_MS).unwrap().end, NextOffset(3));
-    log.set_expired_end(NextOffset(3));
+    log.maintenance().set_expired_end(NextOffset(3));
     let (log, _) = now(log.truncate(NextOffset(2))).unwrap();
     assert_eq!(log.expired_end(), NextOffset(2));
     // Builds that do not know these lines skip them, because they start with `open`.

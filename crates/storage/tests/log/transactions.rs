@@ -167,8 +167,11 @@ fn check_fetches(log: &Log<MemDisk>) {
             })
             .collect();
         let (from, upto) = (Offset(at), NextOffset(stable));
-        let plan = log.read(from, upto, max_bytes as usize, true).unwrap();
-        let aborted = log.aborted_between(from, upto);
+        let plan = log
+            .reads()
+            .read(from, upto, max_bytes as usize, true)
+            .unwrap();
+        let aborted = log.reads().aborted_between(from, upto);
         let read = now(plan.run()).unwrap();
         let batches = Batches::new(Bytes::from(read.chunks.concat()));
         assert_eq!(
@@ -247,7 +250,7 @@ fn a_transaction_that_began_in_a_segment_that_is_gone_keeps_its_start() {
 // New records.
 
 fn aborted(log: &Log<MemDisk>, from: i64, upto: i64) -> Vec<TxnEntry> {
-    let plan = log.aborted_between(Offset(from), NextOffset(upto));
+    let plan = log.reads().aborted_between(Offset(from), NextOffset(upto));
     now(plan.run(&ReadResult::default())).unwrap()
 }
 

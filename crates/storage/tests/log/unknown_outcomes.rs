@@ -67,9 +67,10 @@ fn each_damage(check: impl Fn(&mut Model, &str)) {
 /// Whether a `read_committed` consumer would take the record at `offset` for a committed one.
 fn looks_committed(model: &Model, offset: i64) -> Result<bool, ReadError> {
     let (from, upto) = (Offset(offset), NextOffset(offset + 1));
-    now(model.log.read(from, upto, 1, true)?.run())?;
+    now(model.log.reads().read(from, upto, 1, true)?.run())?;
     let aborted = now(model
         .log
+        .reads()
         .aborted_between(from, upto)
         .run(&ReadResult::default()))?;
     Ok(aborted.is_empty())

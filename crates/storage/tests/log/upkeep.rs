@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use env::Wall;
 use ottla_storage::Goal;
-use ottla_storage::log::Health;
+use ottla_storage::Health;
 use records::Codec;
 use types::{NextOffset, Offset};
 
@@ -39,7 +39,7 @@ fn a_disk_error_takes_the_log_offline() {
     let mut busy = Busy::new();
     let upkeep = busy.delete(1).unwrap();
     busy.fail(0, ErrorKind::Other, None);
-    assert!(busy.log.finish_upkeep(now(upkeep)).error.is_some());
+    assert!(busy.log.jobs().finish_upkeep(now(upkeep)).error.is_some());
     assert_eq!(busy.log.health(), Health::Offline);
 }
 
@@ -51,7 +51,10 @@ fn a_checkpoint_comes_after_the_sync_of_its_segment() {
     for commits in [0, 1] {
         let mut busy = Busy::new();
         busy.log.checkpoint(0);
-        let (from, upkeep) = (busy.node.disk.op_count(), busy.log.start_upkeep().unwrap());
+        let (from, upkeep) = (
+            busy.node.disk.op_count(),
+            busy.log.jobs().start_upkeep().unwrap(),
+        );
         assert!(!is_synced(&busy));
         (0..commits).for_each(|_| busy.commit());
         busy.finish(upkeep);
@@ -68,15 +71,15 @@ fn crashes_while_a_compacted_segment_is_placed_after_later_commits() {
     }
     let mut pass = model.start(1 << 20).unwrap();
     let replacement = now(pass.next(&Alone)).unwrap().unwrap();
-    assert!(model.log.replace_segments(replacement));
-    let upkeep = model.log.start_upkeep().unwrap();
+    assert!(model.log.maintenance().replace_segments(replacement));
+    let upkeep = model.log.jobs().start_upkeep().unwrap();
     model.write(1, Codec::None, &[(3, Some(100))]);
     flush(&mut model.log, false);
-    let sync = model.log.start_sync(true).unwrap();
+    let sync = model.log.jobs().start_sync(true).unwrap();
     let end = model.log.finish_sync(now(sync)).durable;
     assert_eq!(end, model.log.log_end_offset());
     let from = model.disk.op_count();
-    assert_eq!(model.log.finish_upkeep(now(upkeep)).error, None);
+    assert_eq!(model.log.jobs().finish_upkeep(now(upkeep)).error, None);
     assert_eq!(segment_files(&model.disk), model.log.segments());
     let judge = |disk: &MemDisk, _| {
         let (log, recovered) = open(disk, &config()).unwrap();
@@ -110,8 +113,8 @@ fn deletion_keeps_up_if_each_job_closes_segments() {
             append(&mut log, &batch(seed, 1, 5_000, 100), 0);
         }
         let end = log.durable_end().position();
-        log.delete_records_before(end);
-        let job = log.start_job(Goal::Sync).unwrap();
+        log.maintenance().delete_records_before(end);
+        let job = log.jobs().start_job(Goal::Sync).unwrap();
         assert_eq!(log.finish_job(now(job)).error, None);
     }
     assert!(segment_files(&disk) <= 7);
@@ -123,7 +126,7 @@ fn with_an_emptied_segment() -> (MemDisk, common::Log<MemDisk>) {
     let mut log = create(&disk, &config());
     append(&mut log, &batch(1, 1, 5_000, 100), 0);
     flush(&mut log, true);
-    assert!(log.delete_records_before(Offset(1)));
+    assert!(log.maintenance().delete_records_before(Offset(1)));
     flush(&mut log, true);
     append(&mut log, &batch(2, 1, 5_000, 100), 0);
     flush(&mut log, true);

@@ -84,7 +84,11 @@ fn verify_and_repair_of_a_damaged_log() {
     let (log, recovered) = open(&disk, &config).unwrap();
     assert!(recovered.clean);
     assert!(matches!(
-        now(log.read(Offset(2), NextOffset(3), 1, true).unwrap().run()),
+        now(log
+            .reads()
+            .read(Offset(2), NextOffset(3), 1, true)
+            .unwrap()
+            .run()),
         Err(ReadError::Faulty {
             from: Offset(2),
             to: NextOffset(3),
@@ -105,7 +109,11 @@ fn the_repair_of_a_snapshot_leaves_its_segment_readable() {
     repaired(&disk, &config, RepairOptions::default());
     assert_eq!(disk.read(&empty_snapshot), None);
     let (log, _) = open(&disk, &config).unwrap();
-    let first = now(log.read(Offset(0), NextOffset(1), 1, true).unwrap().run());
+    let first = now(log
+        .reads()
+        .read(Offset(0), NextOffset(1), 1, true)
+        .unwrap()
+        .run());
     assert_eq!(first.unwrap().chunks.concat(), all[0].2);
 }
 
@@ -125,7 +133,7 @@ fn a_good_copy_brings_damaged_records_back() {
             let (disk, all) = ten(&config);
             let start = Offset(1);
             let (mut log, _) = open(&disk, &config).unwrap();
-            assert!(log.delete_records_before(start));
+            assert!(log.maintenance().delete_records_before(start));
             flush(&mut log, true);
             drop(log);
             let logs = disk

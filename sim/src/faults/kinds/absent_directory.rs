@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use storage::dirs::log_dir::parse_dir_name;
+use storage::format::names::parse_dir_name;
 use types::{TopicPartition, Uuid};
 use world::World;
 

@@ -17,7 +17,7 @@ use futures_util::future::{join, join_all};
 use metadata::Image;
 use storage::Logs;
 use storage::dirs::placement::DataDir;
-use storage::dirs::pulse::Probed;
+use storage::write::pulse::Probed;
 use tokio::sync::Notify;
 use types::sometimes;
 

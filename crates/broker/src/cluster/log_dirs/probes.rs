@@ -12,7 +12,7 @@ use flow::wait::within;
 use storage::StorageError;
 use storage::dirs::dir::LogDir;
 use storage::dirs::placement::DataDir;
-use storage::dirs::pulse::Probed;
+use storage::write::pulse::Probed;
 use tokio::sync::Notify;
 
 use crate::cluster::ClusterView;

@@ -17,7 +17,7 @@ use futures_util::stream::FuturesUnordered;
 use metadata::{BrokerRegistration, Image};
 use peers::{Link, LinkError};
 use protocol::{ApiVersionsRequest, DescribeClusterRequest};
-use storage::write::log_driver::next_job;
+use storage::log::driver::next_job;
 use types::{BrokerId, Mono};
 
 use crate::cluster::ClusterView;

@@ -43,13 +43,13 @@ impl<E: Env> Shard<E> {
         for (id, slot) in self.slots.range_mut((from, Bound::Unbounded)) {
             let Slot::Open(hosted) = slot else { continue };
             let log = &mut hosted.partition.state.driver.log;
-            let gives = log.give_back_space();
+            let gives = log.maintenance().give_back_space();
             let has_pressure = log.pressure() != Pressure::None;
             // A loan ends there, too.
-            let deletes = (has_pressure || log.borrows_reserve())
+            let deletes = (has_pressure || log.contents().borrows_reserve())
                 && hosted.partition.delete_old_records(&mut self.work);
             let log = &hosted.partition.state.driver.log;
-            self.room_search.has_met_borrower |= has_pressure && log.borrows_reserve();
+            self.room_search.has_met_borrower |= has_pressure && log.contents().borrows_reserve();
             if gives || has_pressure {
                 self.work.dirty.push(*id);
             }

@@ -19,15 +19,19 @@ use std::io;
 
 use env::{Disk, Wall};
 use partition::{LogState, ProducerState};
+use survey::{Piece, Surveyed};
 use types::NextOffset;
 
+use crate::contents::Contents;
 use crate::error::StorageError;
 use crate::format::state::FaultyRange;
 use crate::format::{bad_sectors, names, producer_snapshot};
 use crate::log::Log;
+use crate::read::Reads;
+use crate::read::late_readers::LateReaders;
 use crate::upkeep::snapshots::Snapshots;
-
-use survey::{Piece, Surveyed};
+use crate::upkeep::{Maintenance, Upkeep};
+use crate::write::schedule::WriteSchedule;
 
 /// What a repair has given up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,20 +47,43 @@ pub struct GivenUp {
     pub undecided: Option<FaultyRange>,
 }
 
-impl<D: Disk> Log<D> {
-    /// Removes all damaged records. `state` is the current state of the log, and gets the new producers.
-    ///
-    /// # Errors
-    /// The disk fails, or is full. The log must be opened again, and has lost nothing.
-    pub(crate) async fn salvage(
-        &mut self,
-        state: &mut LogState,
-        now: Wall,
-    ) -> Result<GivenUp, StorageError> {
-        if self.can_roll() {
-            self.roll(state, now);
-        }
-        self.flush().await?;
+/// Removes all damaged records. `state` is the current state of the log, and gets the new producers.
+///
+/// # Errors
+/// The disk fails, or is full. The log must be opened again, and has lost nothing.
+pub(crate) async fn salvage<D: Disk>(
+    log: &mut Log<D>,
+    state: &mut LogState,
+    now: Wall,
+) -> Result<GivenUp, StorageError> {
+    if log.can_roll() {
+        log.roll(state, now);
+    }
+    log.jobs().flush().await?;
+    let jobs = log.jobs();
+    let mut salvage = Salvage {
+        contents: jobs.contents,
+        upkeep: jobs.upkeep,
+        schedule: jobs.schedule,
+        late_readers: &jobs.write_files.late_readers,
+    };
+    let given_up = salvage.run(state).await?;
+    if given_up.undecided.is_none() {
+        log.jobs().flush().await?;
+    }
+    Ok(given_up)
+}
+
+/// Rewrites the damaged segments of a log whose appends are all durable.
+struct Salvage<'a, D: Disk> {
+    contents: &'a mut Contents<D>,
+    upkeep: &'a mut Upkeep,
+    schedule: &'a mut WriteSchedule,
+    late_readers: &'a LateReaders,
+}
+
+impl<D: Disk> Salvage<'_, D> {
+    async fn run(&mut self, state: &mut LogState) -> Result<GivenUp, StorageError> {
         let segments = self.survey(&state.epochs).await?;
         let pieces = || segments.iter().flat_map(|it| &it.pieces);
         if let Some(Piece::Undecided(range)) = pieces().find(|it| matches!(it, Piece::Undecided(_)))
@@ -75,7 +102,7 @@ impl<D: Disk> Log<D> {
             self.replace_snapshots(&producers).await?;
             state.producers = producers;
             for replacement in replacements {
-                let is_done = self.replace_segments(replacement);
+                let is_done = self.maintenance().replace_segments(replacement);
                 assert!(is_done, "nobody else has the log");
             }
             let holes = pieces().filter_map(Piece::hole).map(|it| it.offsets);
@@ -83,17 +110,32 @@ impl<D: Disk> Log<D> {
             given_up.transactions = self.not_deleted(outcomes.lost.into_iter());
         }
         let lost = given_up.records.iter().chain(&given_up.transactions);
-        self.damage.give_up(lost.copied());
+        self.contents.damage.give_up(lost.copied());
         self.upkeep.state_changed();
-        self.flush().await?;
         Ok(given_up)
+    }
+
+    fn reads(&self) -> Reads<'_, D> {
+        Reads {
+            contents: self.contents,
+            late_readers: self.late_readers,
+            gaps_to: self.upkeep.compacted.gaps_to(),
+        }
+    }
+
+    fn maintenance(&mut self) -> Maintenance<'_, D> {
+        Maintenance {
+            contents: self.contents,
+            upkeep: self.upkeep,
+            schedule: self.schedule,
+        }
     }
 
     /// A read error that passes must cost no record.
     async fn check_survey(&self, first: &[Surveyed], state: &LogState) -> Result<(), StorageError> {
-        let segment = self.dir.segment_file(0, names::LOG);
+        let segment = self.contents.dir.segment_file(0, names::LOG);
         if self.survey(&state.epochs).await? == first
-            && bad_sectors::disk_reads(self.dir.disk(), &segment).await
+            && bad_sectors::disk_reads(self.contents.dir.disk(), &segment).await
         {
             return Ok(());
         }
@@ -103,12 +145,12 @@ impl<D: Disk> Log<D> {
     fn unreliable_disk(&self) -> StorageError {
         let why = "two reads of the log gave different results, so no record was given up: \
                    copy the directory to a good disk, and repair it there";
-        StorageError::io(self.dir())(io::Error::other(why))
+        StorageError::io(self.contents.dir.path())(io::Error::other(why))
     }
 
     /// Leaves one snapshot at each end of the closed segments.
     async fn replace_snapshots(&mut self, producers: &ProducerState) -> Result<(), StorageError> {
-        let (first, end) = (self.segments.first_offset(0), self.log_end_offset());
+        let (first, end) = (self.contents.segments.first_offset(0), self.contents.end());
         let deleted = producers.rows_before(first, usize::MAX / 4);
         let kept = [
             (end, producer_snapshot::encode(producers.rows())),
@@ -120,11 +162,15 @@ impl<D: Disk> Log<D> {
         let name = |at: NextOffset| names::segment_file(at.0, names::SNAPSHOT);
         let new = Snapshots::new(kept.iter().map(|it| it.0).collect());
         for (at, bytes) in kept {
-            self.dir.replace_durably(&name(at), bytes).await?;
+            self.contents.dir.replace_durably(&name(at), bytes).await?;
         }
-        let old = std::mem::replace(&mut self.snapshots, new);
-        for at in old.kept().iter().filter(|at| !self.snapshots.has(**at)) {
-            self.dir.remove(&name(*at)).await?;
+        let old = std::mem::replace(&mut self.upkeep.snapshots, new);
+        for at in old
+            .kept()
+            .iter()
+            .filter(|at| !self.upkeep.snapshots.has(**at))
+        {
+            self.contents.dir.remove(&name(*at)).await?;
         }
         Ok(())
     }
@@ -133,7 +179,7 @@ impl<D: Disk> Log<D> {
     fn not_deleted(&self, ranges: impl Iterator<Item = FaultyRange>) -> Vec<FaultyRange> {
         let mut all: Vec<FaultyRange> = Vec::new();
         for FaultyRange { from, to } in ranges {
-            let from = from.max(self.log_start_offset());
+            let from = from.max(self.contents.start.offset());
             match all.last_mut() {
                 _ if !from.is_before(to) => {}
                 Some(last) if last.to == from.end_before() => last.to = to,

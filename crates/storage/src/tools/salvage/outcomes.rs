@@ -17,12 +17,12 @@ use partition::{BatchMeta, Control, Marker, ProducerState};
 use records::BatchHeader;
 use types::{Offset, ProducerId};
 
-use super::survey::{Hole, Piece, Surveyed, batch_at};
 use crate::error::StorageError;
 use crate::format::batch_meta;
 use crate::format::index::TxnEntry;
 use crate::format::state::FaultyRange;
-use crate::log::Log;
+use crate::tools::salvage::Salvage;
+use crate::tools::salvage::survey::{Hole, Piece, Surveyed, batch_at};
 
 #[derive(Default)]
 pub(super) struct Outcomes {
@@ -78,7 +78,7 @@ struct Search<'a> {
     out: Outcomes,
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Salvage<'_, D> {
     pub(super) async fn find_outcomes(
         &self,
         segments: &[Surveyed],
@@ -87,14 +87,16 @@ impl<D: Disk> Log<D> {
         let mut search = Search {
             producers,
             aborted: Vec::new(),
-            unknown: self.faulty().to_vec(),
-            log_start: self.log_start_offset(),
+            unknown: self.contents.damage.ranges().to_vec(),
+            log_start: self.contents.start.offset(),
             open: BTreeMap::new(),
             unproven: BTreeSet::new(),
             out: Outcomes::default(),
         };
         for Surveyed { row, pieces } in segments {
-            let plan = self.file_plan(Offset(row.base), self.log_end_offset(), 0, true);
+            let plan = self
+                .reads()
+                .file_plan(Offset(row.base), self.contents.end(), 0, true);
             // An index without tags was built from the damaged batches.
             let index = plan.index().await.ok().filter(|it| it.has_all_tags());
             if index.is_none() && pieces.iter().any(Piece::is_proven) {
@@ -107,7 +109,7 @@ impl<D: Disk> Log<D> {
             if (search.unproven.iter()).any(|id| search.open.contains_key(id)) {
                 search.out.stale.insert(row.base);
             }
-            let mut source = self.source(row.base).await?;
+            let mut source = self.contents.source(row.base).await?;
             for piece in pieces {
                 match piece {
                     Piece::Intact { bytes, is_proven } => {

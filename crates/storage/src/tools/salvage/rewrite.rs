@@ -11,12 +11,12 @@ use types::{
     LeaderEpoch, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs,
 };
 
-use super::outcomes::Outcomes;
-use super::survey::{Piece, Surveyed, batch_at};
 use crate::error::StorageError;
 use crate::format::state::FaultyRange;
 use crate::format::{batch_meta, names};
-use crate::log::Log;
+use crate::tools::salvage::Salvage;
+use crate::tools::salvage::outcomes::Outcomes;
+use crate::tools::salvage::survey::{Piece, Surveyed, batch_at};
 use crate::upkeep::compaction::pass::NewSegment;
 use crate::upkeep::compaction::{Draft, Limits, Replacement};
 
@@ -40,7 +40,7 @@ struct Output<F> {
     unwritten: BytesMut,
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Salvage<'_, D> {
     /// Returns the new segments, which are durable under other names, and the producers after them.
     pub(super) async fn rewrite(
         &self,
@@ -48,13 +48,14 @@ impl<D: Disk> Log<D> {
         outcomes: &Outcomes,
         old: &LogState,
     ) -> Result<(Vec<Replacement<D>>, ProducerState), StorageError> {
-        let deleted = (old.producers).rows_before(self.segments.first_offset(0), usize::MAX / 4);
+        let deleted =
+            (old.producers).rows_before(self.contents.segments.first_offset(0), usize::MAX / 4);
         let mut replay = Replay {
             state: LogState {
                 epochs: old.epochs.clone(),
                 producers: ProducerState::from_rows(Mono::default(), deleted),
             },
-            expired_end: self.expired_end(),
+            expired_end: self.upkeep.aging.ages.expired_end,
             transactions: ProducerState::default(),
             epoch: LeaderEpoch(0),
         };
@@ -63,7 +64,9 @@ impl<D: Disk> Log<D> {
             let replacement = self.rewrite_segment(segment, outcomes, &mut replay).await;
             if replacement.is_err() {
                 // The disk may be full. If this fails too, the next start removes the file.
-                let _ = self.dir.remove(&names::unfinished(segment.row.base)).await;
+                let _ = (self.contents.dir)
+                    .remove(&names::unfinished(segment.row.base))
+                    .await;
             }
             replacements.extend(replacement?);
         }
@@ -76,17 +79,22 @@ impl<D: Disk> Log<D> {
         outcomes: &Outcomes,
         replay: &mut Replay,
     ) -> Result<Option<Replacement<D>>, StorageError> {
-        let (disk, base) = (self.dir.disk(), segment.row.base);
-        let path = self.dir.file(&names::unfinished(base));
+        let (disk, base) = (self.contents.dir.disk(), segment.row.base);
+        let path = self.contents.dir.file(&names::unfinished(base));
         let io = || StorageError::io(&path);
         let limits = Limits {
             segment_bytes: u32::MAX,
             index_bytes: u32::MAX,
-            index_interval_bytes: self.config.index_interval_bytes,
+            index_interval_bytes: self.contents.config.index_interval_bytes,
             span_ms: i64::MAX,
         };
         let mut output = Output {
-            draft: Draft::new(base, self.dir.seed(), &limits, &replay.transactions),
+            draft: Draft::new(
+                base,
+                self.contents.dir.seed(),
+                &limits,
+                &replay.transactions,
+            ),
             file: match outcomes.changes(segment) {
                 true => Some((disk.open(&path, OpenOptions::CREATE_NEW).await).map_err(io())?),
                 false => None,
@@ -94,7 +102,7 @@ impl<D: Disk> Log<D> {
             written: 0,
             unwritten: BytesMut::new(),
         };
-        let mut source = self.source(base).await?;
+        let mut source = self.contents.source(base).await?;
         for piece in &segment.pieces {
             match piece {
                 Piece::Intact { bytes, .. } => {
@@ -125,14 +133,14 @@ impl<D: Disk> Log<D> {
         };
         let (row, index) = output.draft.finish(&[segment.row]);
         if row.size == 0 {
-            self.dir.remove(&names::unfinished(base)).await?;
+            self.contents.dir.remove(&names::unfinished(base)).await?;
         } else {
             file.sync(SyncKind::All).await.map_err(io())?;
-            let finished = self.dir.file(&names::of_compacted(&row));
+            let finished = self.contents.dir.file(&names::of_compacted(&row));
             disk.rename(&path, &finished).await.map_err(io())?;
         }
         Ok(Some(Replacement {
-            read_from: self.dir_for_reads.clone(),
+            read_from: self.contents.dir_for_reads.clone(),
             sources: vec![segment.row],
             segment: (row.size > 0).then_some(NewSegment { row, index, file }),
         }))

@@ -13,9 +13,9 @@ use records::BatchHeader;
 use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::error::StorageError;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::state::{FaultyRange, SegmentRow};
-use crate::log::Log;
-use crate::segment::forward_reader::ForwardReader;
+use crate::tools::salvage::Salvage;
 
 /// No marker of a transaction is larger.
 const MARKER_BYTES_MAX: usize = 96;
@@ -86,10 +86,10 @@ impl Run {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Salvage<'_, D> {
     pub(super) async fn survey(&self, epochs: &EpochCache) -> Result<Vec<Surveyed>, StorageError> {
         let mut all = Vec::new();
-        for row in self.segments.rows().copied() {
+        for row in self.contents.segments.rows().copied() {
             let pieces = self.pieces(&row, epochs).await?;
             all.push(Surveyed { row, pieces });
         }
@@ -101,7 +101,7 @@ impl<D: Disk> Log<D> {
         row: &SegmentRow,
         epochs: &EpochCache,
     ) -> Result<Vec<Piece>, StorageError> {
-        let mut source = self.source(row.base).await?;
+        let mut source = self.contents.source(row.base).await?;
         let (mut pieces, mut at, mut from) = (Vec::new(), 0, Offset(row.base));
         for (run, hole) in self.proven_runs(row).await? {
             if at < run.bytes.start {
@@ -130,22 +130,24 @@ impl<D: Disk> Log<D> {
         row: &SegmentRow,
     ) -> Result<Vec<(Run, Option<Hole>)>, StorageError> {
         let mut runs: Vec<(Run, Option<Hole>)> = Vec::new();
-        let walked = self.each_proven_batch(row, 0, |position, header, meta| {
-            let run = Run::of_batch(position.into(), header);
-            // The proof does not cover the attributes, but a flipped bit leaves one of these two.
-            let may_have_markers = header.total_size() <= MARKER_BYTES_MAX
-                && (header.attributes.is_control() || header.attributes.is_transactional());
-            let hole = meta.is_none().then_some(Hole {
-                offsets: run.offsets,
-                may_have_markers,
-            });
-            match runs.last_mut() {
-                Some((last, None)) if hole.is_none() && last.bytes.end == run.bytes.start => {
-                    last.extend(&run);
+        let walked = self
+            .contents
+            .each_proven_batch(row, 0, |position, header, meta| {
+                let run = Run::of_batch(position.into(), header);
+                // The proof does not cover the attributes, but a flipped bit leaves one of these two.
+                let may_have_markers = header.total_size() <= MARKER_BYTES_MAX
+                    && (header.attributes.is_control() || header.attributes.is_transactional());
+                let hole = meta.is_none().then_some(Hole {
+                    offsets: run.offsets,
+                    may_have_markers,
+                });
+                match runs.last_mut() {
+                    Some((last, None)) if hole.is_none() && last.bytes.end == run.bytes.start => {
+                        last.extend(&run);
+                    }
+                    _ => runs.push((run, hole)),
                 }
-                _ => runs.push((run, hole)),
-            }
-        });
+            });
         walked.await?;
         Ok(runs)
     }
@@ -153,8 +155,8 @@ impl<D: Disk> Log<D> {
     /// The end of a segment, with the missing records between it and the next one.
     fn end_with_damage(&self, row: &SegmentRow) -> NextOffset {
         let is_missing = |it: &FaultyRange| it.from.0 <= row.next && row.next < it.to.0;
-        let next_base = self.segments.base_after(row.base);
-        NextOffset(match self.faulty().iter().any(is_missing) {
+        let next_base = self.contents.segments.base_after(row.base);
+        NextOffset(match self.contents.damage.ranges().iter().any(is_missing) {
             true => next_base.min(row.base + i64::from(i32::MAX)),
             false => row.next,
         })
@@ -168,7 +170,7 @@ impl<D: Disk> Log<D> {
         all: &Run,
         epochs: &EpochCache,
     ) -> Vec<Piece> {
-        let is_dense = NextOffset(row.base) >= self.compacted.gaps_to();
+        let is_dense = NextOffset(row.base) >= self.upkeep.compacted.gaps_to();
         let mut runs = valid_runs(source, all, epochs, is_dense).await;
         let is_first = |run: &Run| {
             run.bytes.start == all.bytes.start

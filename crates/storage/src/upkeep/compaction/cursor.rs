@@ -9,11 +9,11 @@ use records::layout::{HEADER_SIZE, verify_crc};
 use records::{Batch, BatchHeader};
 use types::Offset;
 
-use super::CompactionError;
+use crate::error::is_starved;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index;
 use crate::format::state::SegmentRow;
-use crate::segment::forward_reader::ForwardReader;
-use crate::write::failure::is_starved;
+use crate::upkeep::compaction::CompactionError;
 
 /// A position in a segment.
 #[derive(Clone, Copy, Debug)]

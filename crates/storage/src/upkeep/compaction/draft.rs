@@ -8,7 +8,7 @@ use records::BatchHeader;
 
 use crate::format::index::{IndexBuilder, SegmentIndex};
 use crate::format::state::SegmentRow;
-use crate::read::transactions::unstable;
+use crate::segment::unstable;
 
 pub(crate) struct Draft {
     base: i64,

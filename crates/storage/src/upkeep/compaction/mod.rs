@@ -44,7 +44,7 @@ pub(crate) use draft::{Draft, Limits};
 pub use filter::{Decision, Filter};
 pub use pass::{Pass, Replacement, Stats};
 pub(crate) use replace::Compacted;
-pub use replace::CompactionOrder;
+pub use replace::{Compaction, CompactionOrder};
 pub use schedule::{CompactionConfig, Dirt, Piece};
 
 /// Limits the speed of a pass, and runs its long computations.

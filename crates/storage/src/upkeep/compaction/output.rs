@@ -12,12 +12,11 @@ use bytes::Bytes;
 use env::{Disk, File, IoClass, OpenOptions, SyncKind};
 use flate2::Crc;
 
-use super::{CompactionError, Pace};
-use crate::dirs::directory::Directory;
-use crate::format::files;
-use crate::format::names;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::state::SegmentRow;
-use crate::segment::forward_reader::ForwardReader;
+use crate::format::{files, names};
+use crate::upkeep::compaction::{CompactionError, Pace};
+use crate::write::directory::Directory;
 
 /// How much to write before a sync. The syncs of producers wait behind it: 8 ms at 125 MB/s.
 const SYNC_BYTES: u64 = 1 << 20;

@@ -2,12 +2,12 @@
 //! key. Then it reads the whole log from the start and writes new segments.
 //!
 //! The pass itself does not change the log. It returns [`Replacement`]s, oldest first, and the log
-//! takes each over ([`crate::Log::replace_segments`]) before the pass continues. So older records
+//! takes each over ([`crate::upkeep::Maintenance::replace_segments`]) before the pass continues. So older records
 //! are durably deleted before newer ones with the same key. A tombstone is never deleted before the
 //! records that it deletes.
 //!
 //! If the segments that a pass works on are deleted, it keeps its keys and goes on with the rest of the log
-//! ([`crate::Log::resume_compaction`]).
+//! ([`crate::upkeep::compaction::Compaction::resume_compaction`]).
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,19 +18,19 @@ use env::{Disk, File, IoClass};
 use futures_util::future::join;
 use types::{NextOffset, Offset, knob};
 
-use super::cursor::Cursor;
-use super::draft::Limits;
-use super::filter::Filter;
-use super::output::{Finished, Output};
-use super::rewriter::Rewriter;
-use super::{CompactionError, Pace};
-use crate::dirs::directory::Directory;
+use crate::format::forward_reader::ForwardReader;
 use crate::format::index::SegmentIndex;
 use crate::format::names;
 use crate::format::state::SegmentRow;
 use crate::read::transactions::AbortedPlan;
 use crate::segment::closed_segments::each_batch;
-use crate::segment::forward_reader::ForwardReader;
+use crate::upkeep::compaction::cursor::Cursor;
+use crate::upkeep::compaction::draft::Limits;
+use crate::upkeep::compaction::filter::Filter;
+use crate::upkeep::compaction::output::{Finished, Output};
+use crate::upkeep::compaction::rewriter::Rewriter;
+use crate::upkeep::compaction::{CompactionError, Pace};
+use crate::write::directory::Directory;
 
 /// At most this many old segments become one, so that their space is freed soon.
 pub(super) const SOURCES_MAX: usize = 64;

@@ -21,19 +21,20 @@ use env::{Disk, Wall};
 use partition::ProducerState;
 use types::{NextOffset, Offset, sometimes};
 
-use super::CompactionError;
-use super::draft::Limits;
-use super::filter::Filter;
-use super::pass::{OldSegment, Pass, Replacement, SOURCES_MAX, Stats};
-use super::rewriter::Rewriter;
-use super::schedule::{CompactionConfig, Dirt};
-use crate::error::StorageError;
+use crate::contents::Contents;
 use crate::format::names;
-use crate::format::state::{SegmentRow, StateFile};
-use crate::log::{Health, Log};
-use crate::recovery::listing::Listing;
+use crate::format::state::SegmentRow;
+use crate::read::Reads;
 use crate::segment::Segment;
-use crate::upkeep::round::Swap;
+use crate::upkeep::compaction::CompactionError;
+use crate::upkeep::compaction::draft::Limits;
+use crate::upkeep::compaction::filter::Filter;
+use crate::upkeep::compaction::pass::{OldSegment, Pass, Replacement, SOURCES_MAX, Stats};
+use crate::upkeep::compaction::rewriter::Rewriter;
+use crate::upkeep::compaction::schedule::{CompactionConfig, Dirt};
+use crate::upkeep::{Maintenance, Upkeep};
+use crate::write::round::Swap;
+use crate::write::schedule::Health;
 
 /// Records with old timestamps are overdue when they arrive. Their segment stays open for this long, or for
 /// `max.compaction.lag.ms`. Otherwise each pass would end with a new overdue segment, and start the next pass.
@@ -90,37 +91,49 @@ impl Compacted {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl Upkeep {
     /// A batch from a compacted leader leaves a gap up to `to` in the segment at `base`.
     pub(crate) fn allow_gap(&mut self, base: i64, to: NextOffset) {
         // Recovery allows gaps for whole segments, so only the first gap of each costs a write.
         if self.compacted.gaps_to.0 <= base {
-            self.upkeep.new_gap();
+            self.new_gap();
         }
         self.compacted.gaps_to = self.compacted.gaps_to.max(to);
     }
 
     /// Passes do not read the keys of a damaged segment, and do not change it.
-    fn is_skipped(&self, row: &SegmentRow) -> bool {
-        self.damage.meets(row) || self.compacted.damaged.contains(&row.base)
+    pub(crate) fn is_skipped<D: Disk>(&self, contents: &Contents<D>, row: &SegmentRow) -> bool {
+        contents.damage.meets(row) || self.compacted.damaged.contains(&row.base)
     }
 
     /// Where the dirty part starts after a restart. A skipped segment may be readable then. If it
     /// counted as clean, its tombstones would expire without having deleted anything.
-    pub(crate) fn compacted_for_state(&self) -> Offset {
-        let skipped = self.segments.rows().find(|row| self.is_skipped(row));
+    pub(crate) fn compacted_for_state<D: Disk>(&self, contents: &Contents<D>) -> Offset {
+        let skipped = contents
+            .segments
+            .rows()
+            .find(|row| self.is_skipped(contents, row));
         self.compacted
             .to
             .min(Offset(skipped.map_or(i64::MAX, |row| row.base)))
     }
+}
 
+/// Plans the compaction of a log. It changes nothing.
+pub struct Compaction<'a, D: Disk> {
+    pub(crate) contents: &'a Contents<D>,
+    pub(crate) upkeep: &'a Upkeep,
+    pub(crate) reads: Reads<'a, D>,
+}
+
+impl<D: Disk> Compaction<'_, D> {
     /// What a pass would do now. Records before `stable` are committed, and their transactions have
     /// ended.
     #[must_use]
     pub fn dirt(&self, stable: NextOffset, now: Wall, config: &CompactionConfig) -> Dirt {
-        let closed = self.segments.closed().iter();
+        let closed = self.contents.segments.closed().iter();
         let on_disk = closed.take_while(|segment| !segment.is_waiting());
-        let from = self.compacted.to.max(self.start.wanted());
+        let from = self.upkeep.compacted.to.max(self.contents.start.wanted());
         Dirt::find(on_disk.map(Segment::row), from, stable, now, config)
     }
 
@@ -128,17 +141,17 @@ impl<D: Disk> Log<D> {
     /// further appends.
     #[must_use]
     pub fn is_overdue(&self, now: Wall, config: &CompactionConfig) -> bool {
-        let active = self.segments.active();
+        let active = self.contents.segments.active();
         let first = active.first_timestamp();
         let is_young = now.0.saturating_sub(active.created().0) < config.lag_ms_max.min(AGE_MS_MIN);
         let is_late = first >= 0 && now.0.saturating_sub(first) > config.lag_ms_max;
-        self.can_roll() && is_late && !is_young
+        self.contents.can_roll() && is_late && !is_young
     }
 
     /// Whether the disk has space, and the result of the last pass is in place.
     #[must_use]
     pub fn can_compact(&self) -> bool {
-        self.health == Health::Online && self.upkeep.swaps().is_empty()
+        self.contents.health == Health::Online && self.upkeep.swaps().is_empty()
     }
 
     /// Starts a pass if there is something to compact. Only one pass can run at a time.
@@ -150,17 +163,17 @@ impl<D: Disk> Log<D> {
         }
         let sources = self.sources_before(dirt.end);
         let mut filter = Filter::new(&order, dirt.from, dirt.end);
-        filter.log_start = self.start.wanted();
+        filter.log_start = self.contents.start.wanted();
         Some(Pass {
-            dir: self.dir.clone(),
-            dir_for_reads: self.dir_for_reads.clone(),
+            dir: self.contents.dir.clone(),
+            dir_for_reads: self.contents.dir_for_reads.clone(),
             limits: Limits {
-                segment_bytes: self.config.segment_bytes,
-                index_bytes: self.config.index_max_bytes,
-                index_interval_bytes: self.config.index_interval_bytes,
-                span_ms: match self.config.retention_ms {
+                segment_bytes: self.contents.config.segment_bytes,
+                index_bytes: self.contents.config.index_max_bytes,
+                index_interval_bytes: self.contents.config.index_interval_bytes,
+                span_ms: match self.contents.config.retention_ms {
                     ..0 => i64::MAX,
-                    _ => self.config.segment_ms,
+                    _ => self.contents.config.segment_ms,
                 },
             },
             piece_bytes: order.piece_bytes,
@@ -169,17 +182,19 @@ impl<D: Disk> Log<D> {
             sources_max: SOURCES_MAX,
             from: dirt.from,
             has_keys: false,
-            aborted: Some(self.aborted_between(dirt.from, dirt.end)),
+            aborted: Some(self.reads.aborted_between(dirt.from, dirt.end)),
             rewriter: Some(Box::new(Rewriter::new(filter))),
             stats: Stats::default(),
         })
     }
 
     fn sources_before(&self, end: NextOffset) -> VecDeque<OldSegment> {
-        let rows = self.segments.rows().take_while(|row| row.next <= end.0);
+        let rows = (self.contents.segments)
+            .rows()
+            .take_while(|row| row.next <= end.0);
         let sources = rows.map(|row| OldSegment {
             row: *row,
-            is_damaged: self.is_skipped(row),
+            is_damaged: self.upkeep.is_skipped(self.contents, row),
         });
         sources.collect()
     }
@@ -187,16 +202,18 @@ impl<D: Disk> Log<D> {
     /// The last step of `pass` has failed, or its result was refused. Returns true if the reason is that
     /// the start of the log has moved past it. The pass can then go on.
     pub fn resume_compaction(&self, pass: &mut Pass<D>) -> bool {
-        let is_overtaken =
-            pass.needed < self.segments.first_offset(0).0 && !pass.dir_for_reads.is_outdated();
+        let is_overtaken = pass.needed < self.contents.segments.first_offset(0).0
+            && !pass.dir_for_reads.is_outdated();
         if is_overtaken {
             let end = pass.filter().end;
             pass.rewind(self.sources_before(end));
-            pass.aborted = (!pass.has_keys).then(|| self.aborted_between(pass.from, end));
+            pass.aborted = (!pass.has_keys).then(|| self.reads.aborted_between(pass.from, end));
         }
         is_overtaken
     }
+}
 
+impl<D: Disk> Maintenance<'_, D> {
     /// Takes over the result of a pass. Upkeep puts the new segment in place. Returns false
     /// if some of the old segments do not exist any more, or if the log was truncated.
     pub fn replace_segments(&mut self, replacement: Replacement<D>) -> bool {
@@ -212,17 +229,18 @@ impl<D: Disk> Log<D> {
         let new = segment.map(|new| Segment::compacted(new.row, new.index, new.file));
         // A truncation can have removed the records that made older ones obsolete.
         let is_current = !read_from.is_outdated();
-        let is_done = is_current && self.segments.replace(&sources, new);
+        let is_done = is_current && self.contents.segments.replace(&sources, new);
         if !is_done {
             sometimes!(Rare: "a log changes under a compaction pass");
-            let unused = row.map(|row| self.dir.file(&names::of_compacted(&row)));
+            let unused = row.map(|row| self.contents.dir.file(&names::of_compacted(&row)));
             self.upkeep.remove_soon(unused);
             return false;
         }
         let gone = sources.iter().skip(usize::from(row.is_some()));
         for old in gone {
             sometimes!(Common: "compaction merges or drops segments");
-            let files = names::SEGMENT_FILES.map(|suffix| self.dir.segment_file(old.base, suffix));
+            let files =
+                names::SEGMENT_FILES.map(|suffix| self.contents.dir.segment_file(old.base, suffix));
             self.upkeep.remove_soon(files);
         }
         if let (Some(row), Some(index)) = (row, index) {
@@ -231,62 +249,33 @@ impl<D: Disk> Log<D> {
         self.upkeep.state_changed();
         let end = sources.last().map_or(0, |row| row.next);
         // Otherwise a reader could get a removed value from memory, and miss its expired tombstone.
-        self.tail.forget_before(end);
-        self.compacted.gaps_to = self.compacted.gaps_to.max(NextOffset(end));
+        self.contents.tail.forget_before(end);
+        self.upkeep.compacted.gaps_to = self.upkeep.compacted.gaps_to.max(NextOffset(end));
         true
     }
 
     /// A pass has ended. All records before the offset are compacted.
     pub fn finish_compaction(&mut self, ended: Result<Offset, &CompactionError>) {
-        let suspect = self.compacted.suspect.take();
+        let suspect = self.upkeep.compacted.suspect.take();
         match ended {
             Ok(upto) => {
-                self.compacted.to = upto;
+                self.upkeep.compacted.to = upto;
                 self.upkeep.state_changed();
             }
             Err(CompactionError::Damaged { segment, .. }) if suspect == Some(*segment) => {
                 sometimes!(Rare: "compaction gives up a damaged segment");
-                self.compacted.damaged.insert(*segment);
+                self.upkeep.compacted.damaged.insert(*segment);
             }
             Err(CompactionError::Damaged { segment, .. }) => {
-                self.compacted.suspect = Some(*segment)
+                self.upkeep.compacted.suspect = Some(*segment)
             }
             Err(CompactionError::UnknownOutcome(range)) => {
-                let rows = self.segments.rows().filter(|row| range.meets(row));
-                self.compacted.damaged.extend(rows.map(|row| row.base));
+                let rows = self.contents.segments.rows().filter(|row| range.meets(row));
+                (self.upkeep.compacted)
+                    .damaged
+                    .extend(rows.map(|row| row.base));
             }
             Err(CompactionError::Stopped | CompactionError::Disk(_)) => {}
         }
-    }
-
-    /// At a start: continues after a crash. New segments that `log-state` names are put in place,
-    /// others are deleted.
-    pub(crate) async fn place_compacted(
-        &self,
-        listing: &Listing,
-        state: Option<&StateFile>,
-    ) -> Result<(), StorageError> {
-        if listing.compacted.is_empty() {
-            return Ok(());
-        }
-        // After a kill, `log-state` may not be durable yet. The old one needs the old segments.
-        self.dir.sync().await?;
-        let rows = state.map_or(&[][..], |state| &state.segments);
-        for name in &listing.compacted {
-            let row = rows.iter().find(|row| names::of_compacted(row) == *name);
-            let Some(SegmentRow { base, .. }) = row else {
-                sometimes!(Uncommon: "recovery deletes an unfinished compacted segment");
-                self.dir.remove(name).await?;
-                continue;
-            };
-            sometimes!(Rare: "recovery moves a compacted segment into place");
-            let (from, to) = (
-                self.dir.file(name),
-                self.dir.segment_file(*base, names::LOG),
-            );
-            let renamed = self.dir.disk().rename(&from, &to).await;
-            renamed.map_err(StorageError::io(&from))?;
-        }
-        self.dir.sync().await
     }
 }

@@ -12,11 +12,10 @@ use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 use types::sometimes;
 
-use super::format::{Entries, Entry};
-use super::sectors::{Found, Key, PAYLOAD, SECTOR, Stamp, places};
-use crate::error::StorageError;
-use crate::write::failure::is_starved;
-use crate::write::tail::BLOCK;
+use crate::error::{StorageError, is_starved};
+use crate::format::files::BLOCK;
+use crate::write::journal::format::{Entries, Entry};
+use crate::write::journal::sectors::{Found, Key, PAYLOAD, SECTOR, Stamp, places};
 
 pub(super) type OldEntries = Vec<(Entry<String>, Batches)>;
 

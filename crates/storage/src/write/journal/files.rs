@@ -7,9 +7,9 @@ use env::{Disk, IoClass};
 use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::dirs::directory::Directory;
 use crate::format::claims::Claim;
 use crate::write::deferred::Deferred;
+use crate::write::directory::Directory;
 use crate::write::failure::Failure;
 use crate::write::job::{sync_both, write_claim};
 

@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 use env::{Disk, DiskEntry, File, OpenOptions, SyncKind};
 use types::Uuid;
 
-use super::format::{file_name, id_of};
-use super::own_disk::{Fault, Link, OwnDisk};
-use super::position::Position;
 use crate::error::StorageError;
 use crate::format::files;
 use crate::format::names::{JOURNAL_MARKER_PREFIX, JOURNAL_POSITION_PREFIX, JOURNAL_PREFIX};
+use crate::write::journal::format::{file_name, id_of};
+use crate::write::journal::own_disk::{Fault, Link, OwnDisk};
+use crate::write::journal::position::Position;
 
 pub(crate) struct Home {
     /// The log directory.
@@ -62,7 +62,7 @@ impl Home {
     }
 
     /// Where a new journal goes.
-    pub(super) fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         self.apart().unwrap_or(&self.logs)
     }
 
@@ -148,13 +148,13 @@ impl Home {
 }
 
 /// The journals that the log directory with this `listing` needs.
-pub(super) fn needed_ids(listing: &[DiskEntry]) -> BTreeSet<Uuid> {
+pub(crate) fn needed_ids(listing: &[DiskEntry]) -> BTreeSet<Uuid> {
     let id = |name| id_of(JOURNAL_MARKER_PREFIX, name).or(id_of(JOURNAL_POSITION_PREFIX, name));
     listing.iter().filter_map(|it| id(&it.name)).collect()
 }
 
 /// A missing directory counts as empty.
-pub(super) async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<DiskEntry>, StorageError> {
+pub(crate) async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<DiskEntry>, StorageError> {
     match disk.list(dir).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         listing => listing.map_err(StorageError::io(dir)),

@@ -9,19 +9,16 @@ use std::path::{Path, PathBuf};
 use env::Disk;
 use types::{Uuid, knob};
 
-use super::Journal;
-use super::batches;
-use super::format::Entries;
-use super::home::{Left, User, list};
-use super::loss::{Cause, Loss, note_of, noted_ids};
-use super::own_disk::Link;
-use super::position::Position;
-use super::reader::{End, Reading, read_entries};
-use crate::dirs::logs::Logs;
-use crate::error::StorageError;
+use crate::error::{StorageError, is_starved};
 use crate::format::files;
-use crate::format::names::{ENDS_IN_DOUBT, JOURNAL_DISK, META_PROPERTIES};
-use crate::write::failure::is_starved;
+use crate::format::names::{self, ENDS_IN_DOUBT, JOURNAL_DISK, META_PROPERTIES};
+use crate::write::journal::format::Entries;
+use crate::write::journal::home::{Left, User, list};
+use crate::write::journal::loss::{Cause, Loss, note_of, noted_ids};
+use crate::write::journal::own_disk::Link;
+use crate::write::journal::position::Position;
+use crate::write::journal::reader::{End, Reading, read_entries};
+use crate::write::journal::{Journal, batches};
 
 /// For tools, which do not know the memory of the machine.
 const OLD_BYTES_MAX: usize = 32 << 20;
@@ -34,31 +31,6 @@ pub(super) struct OldFile {
     logs: BTreeSet<String>,
     /// It has the note of a loss, and stays while any log is held.
     has_note: bool,
-}
-
-impl<D: Disk> Logs<D> {
-    /// Whether a log may lack the newest records that it had synced. Ask before any log is opened.
-    pub async fn has_ends_in_doubt(&self) -> bool {
-        for (dir, journal) in self.placement().dirs().iter().zip(self.journals.iter()) {
-            // After an error, a later attempt can find a doubt.
-            if dir.is_online()
-                && (journal.load(&self.disk).await.is_err() || journal.has_ends_in_doubt())
-            {
-                return true;
-            }
-        }
-        false
-    }
-
-    /// The controller has compared the logs with those of other replicas. If a note stays, the next
-    /// start has them compared again.
-    pub async fn forget_doubts(&self) {
-        for journal in self.journals.iter() {
-            if journal.has_ends_in_doubt() {
-                let _ = files::remove(&self.disk, &journal.dir().join(ENDS_IN_DOUBT)).await;
-            }
-        }
-    }
 }
 
 impl Journal {
@@ -84,6 +56,10 @@ impl Journal {
         self.lock().older_than = Some((newer.into(), generation));
     }
 
+    pub(crate) fn has_holes(&self) -> bool {
+        self.lock().has_holes
+    }
+
     pub(crate) fn holds_any(&self) -> bool {
         !self.lock().held.is_empty()
     }
@@ -106,11 +82,10 @@ impl Journal {
     }
 
     fn awaits(&self, name: &str) -> bool {
-        crate::dirs::known::short_name_of(name)
-            .is_some_and(|it| self.lock().awaited_logs.contains(&it))
+        names::short_name_of(name).is_some_and(|it| self.lock().awaited_logs.contains(&it))
     }
 
-    pub(super) fn drop_old_entries(&self, name: &str) {
+    pub(crate) fn drop_old_entries(&self, name: &str) {
         let mut state = self.lock();
         if state.old_entries.remove(name).is_some() | state.held.remove(name) {
             self.wake.notify_one();

@@ -21,16 +21,15 @@ use env::{Disk, DiskEntry, EntryKind, OpenOptions};
 use futures_util::future::try_join_all;
 use types::{Uuid, sometimes};
 
-use super::Journal;
-use super::format::{file_name, id_of};
-use super::home::{User, list};
-use super::reader::{End, Reading};
-use crate::config::LogIdentity;
-use crate::dirs::log_dir::parse_dir_name;
-use crate::dirs::logs::Logs;
 use crate::error::StorageError;
 use crate::format::files;
-use crate::format::names::{self, ENDS_IN_DOUBT, JOURNAL_LOSS_PREFIX, MAY_LACK_RECORDS};
+use crate::format::names::{
+    self, ENDS_IN_DOUBT, JOURNAL_LOSS_PREFIX, MAY_LACK_RECORDS, parse_dir_name,
+};
+use crate::write::journal::Journal;
+use crate::write::journal::format::{file_name, id_of};
+use crate::write::journal::home::{User, list};
+use crate::write::journal::reader::{End, Reading};
 
 /// This log does not use the journal.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -116,28 +115,25 @@ pub async fn accept_losses<D: Disk>(
     Ok(())
 }
 
-impl<D: Disk> Logs<D> {
-    /// Lets a log open without the records that the journal has lost, because its leader has them. Returns
-    /// whether it was held.
-    ///
-    /// # Errors
-    /// The disk fails.
-    pub async fn release(&self, identity: &LogIdentity) -> Result<bool, StorageError> {
-        let parent = self.placement().path_for(identity.topic_partition())?;
-        let (journal, name) = (self.journal_of(parent), identity.dir_name());
-        let dir = parent.join(&name);
-        if !journal.holds(&dir) {
+impl Journal {
+    /// Lets the log `name` in `parent` open. Returns whether it was held.
+    pub(crate) async fn release<D: Disk>(
+        &self,
+        disk: &D,
+        parent: &Path,
+        name: &str,
+    ) -> Result<bool, StorageError> {
+        let dir = parent.join(name);
+        if !self.holds(&dir) {
             return Ok(false);
         }
         sometimes!(Rare: "a held log follows its leader");
-        release(&self.disk, &dir).await?;
-        journal.lock().held.remove(&name);
-        journal.wake.notify_one();
+        release(disk, &dir).await?;
+        self.lock().held.remove(name);
+        self.wake.notify_one();
         Ok(true)
     }
-}
 
-impl Journal {
     fn holds(&self, dir: &Path) -> bool {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         self.lock().held.contains(&*name)

@@ -16,10 +16,10 @@ use bytes::{Buf, BufMut, Bytes};
 use env::{Disk, File, IoClass, OpenOptions, SyncKind};
 use types::Uuid;
 
-use super::format::take;
-use super::reader::read_pieces;
-use crate::write::failure::is_starved;
-use crate::write::tail::BLOCK;
+use crate::error::is_starved;
+use crate::format::files::BLOCK;
+use crate::write::journal::format::take;
+use crate::write::journal::reader::read_pieces;
 
 /// The room for tables.
 pub(super) const TABLE_BYTES_MAX: usize = 3 * BLOCK as usize - 64;

@@ -14,16 +14,16 @@ use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 use types::{Uuid, sometimes};
 
-use super::batches::{Batches, OldEntries, Place};
-use super::format::{Entries, Entry, HEADER, Header, group_len, id_of};
-use super::loss::Cause;
-use super::position::Position;
-use super::sectors::{Found, Key, SECTOR, Stamp};
-use super::tables::Table;
-use super::two_rings;
+use crate::error::is_starved;
+use crate::format::files::BLOCK;
 use crate::format::names::JOURNAL_PREFIX;
-use crate::write::failure::is_starved;
-use crate::write::tail::BLOCK;
+use crate::write::journal::batches::{Batches, OldEntries, Place};
+use crate::write::journal::format::{Entries, Entry, HEADER, Header, group_len, id_of};
+use crate::write::journal::loss::Cause;
+use crate::write::journal::position::Position;
+use crate::write::journal::sectors::{Found, Key, SECTOR, Stamp};
+use crate::write::journal::tables::Table;
+use crate::write::journal::two_rings;
 
 const PIECE_BYTES: u64 = 1 << 20;
 /// A file with unreadable blocks is read again, until the same ones fail twice.
@@ -113,7 +113,7 @@ pub(super) async fn read_entries<D: Disk>(
 
 /// Gives the bytes of a file to `take`, with zeros for the blocks that cannot be read. Returns their
 /// places.
-pub(super) async fn read_pieces<D: Disk>(
+pub(crate) async fn read_pieces<D: Disk>(
     disk: &D,
     path: &Path,
     mut take: impl FnMut(&[u8]),

@@ -13,11 +13,10 @@ use env::{Disk, File, OpenMode, OpenOptions};
 use futures_util::future::join_all;
 use types::{Uuid, sometimes};
 
-use super::format::group_len;
-use super::sectors::{Key, filled};
-use super::space::{Place, Size};
-use crate::format::files;
-use crate::write::tail::BLOCK;
+use crate::format::files::{self, BLOCK};
+use crate::write::journal::format::group_len;
+use crate::write::journal::sectors::{Key, filled};
+use crate::write::journal::space::{Place, Size};
 
 /// Blanks reach at least so far ahead, in a journal of the usual size.
 const LEAD_BYTES: u64 = 512 << 10;

@@ -16,7 +16,7 @@ use env::DiskBuffer;
 use types::Uuid;
 
 pub(super) const SECTOR: usize = 512;
-const BLOCK: usize = crate::write::tail::BLOCK as usize;
+const BLOCK: usize = crate::format::files::BLOCK as usize;
 const SECTORS: usize = BLOCK / SECTOR;
 const CRC: usize = 4;
 /// The bytes of a sector before its stamp.

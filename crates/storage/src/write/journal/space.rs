@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::format::{Header, group_len};
-use crate::write::tail::BLOCK;
+use crate::format::files::BLOCK;
+use crate::write::journal::format::{Header, group_len};
 
 const RING_BYTES_MIN: u64 = 16 * BLOCK as u64;
 /// The most bytes of entries. With stamps and parity, their group fits into a buffer of 2 MiB.

@@ -1,9 +1,8 @@
 //! What an operator must know about a journal, for the health of the cluster and for its doctor.
 
-use super::Journal;
-use super::loss::Cause;
-use super::watch::Bypass;
-use crate::dirs::logs::Logs;
+use crate::write::journal::Journal;
+use crate::write::journal::loss::Cause;
+use crate::write::journal::watch::Bypass;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
@@ -13,21 +12,8 @@ pub struct Trouble {
     pub needs_replicas: bool,
 }
 
-impl<D: env::Disk> Logs<D> {
-    /// What is wrong with the journals of the log directories that are online.
-    #[must_use]
-    pub fn journal_troubles(&self) -> Vec<Trouble> {
-        let journals = self.placement().dirs().iter().zip(self.journals.iter());
-        let online = journals.filter(|(dir, _)| dir.is_online());
-        let mut troubles = Vec::from_iter(online.flat_map(|(_, journal)| journal.troubles()));
-        // All log directories share a disk for their journals.
-        troubles.dedup();
-        troubles
-    }
-}
-
 impl Journal {
-    fn troubles(&self) -> Vec<Trouble> {
+    pub(crate) fn troubles(&self) -> Vec<Trouble> {
         let (state, dir) = (self.lock(), self.dir().display());
         let mut troubles = Vec::new();
         let mut add = |what: String, next: &str, needs_replicas| {

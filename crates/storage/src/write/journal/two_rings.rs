@@ -11,9 +11,9 @@ use bytes::{Buf, Bytes};
 use env::Disk;
 use types::Uuid;
 
-use super::format::{Entries, Entry};
-use super::reader::read_pieces;
-use crate::write::tail::BLOCK;
+use crate::format::files::BLOCK;
+use crate::write::journal::format::{Entries, Entry};
+use crate::write::journal::reader::read_pieces;
 
 const HEADER: usize = 16 + 8 + 8 + 4 + 4;
 const CRC: usize = 4;

@@ -13,14 +13,12 @@ use bytes::Bytes;
 use env::{Clock, Disk, File};
 use types::sometimes;
 
-use super::own_disk::Link;
-use super::position::{Position, TABLE_BYTES_MAX};
-use super::sectors::{Key, Stamp};
-use super::writer::{RETRY_MS, Writer};
-use crate::error::StorageError;
-use crate::format::files;
-use crate::write::failure::is_starved;
-use crate::write::tail::BLOCK;
+use crate::error::{StorageError, is_starved};
+use crate::format::files::{self, BLOCK};
+use crate::write::journal::own_disk::Link;
+use crate::write::journal::position::{Position, TABLE_BYTES_MAX};
+use crate::write::journal::sectors::{Key, Stamp};
+use crate::write::journal::writer::{RETRY_MS, Writer};
 
 /// The stored position is at most so old. A journal on the disk of the logs goes back only with them.
 const POSITION_MS: i64 = 1_000;

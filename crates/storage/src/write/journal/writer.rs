@@ -4,28 +4,26 @@
 //! full, or the logs [bypass](super::watch) it. A probe also creates it for a moment, to measure the device.
 
 use std::future::Future;
-use std::io;
-use std::iter;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{io, iter};
 
 use env::{Clock, Disk, Either, OpenMode, race};
 use futures_util::future;
 use tokio::sync::Notify;
 use types::{Mono, Uuid, knob, sometimes};
 
-use super::format::{group_len, table_room};
-use super::lag::Lag;
-use super::rings::Rings;
-use super::space::{Place, Size, Space};
-use super::tables::Recent;
-use super::watch::{Bypass, Newest};
-use super::{Journal, Limits, Queued};
-use crate::dirs::logs::Logs;
 use crate::error::StorageError;
 use crate::format::files;
+use crate::write::journal::format::{group_len, table_room};
+use crate::write::journal::lag::Lag;
+use crate::write::journal::rings::Rings;
+use crate::write::journal::space::{Place, Size, Space};
+use crate::write::journal::tables::Recent;
+use crate::write::journal::watch::{Bypass, Newest};
+use crate::write::journal::{Journal, Limits, Queued};
 use crate::write::schedule::route::Device;
 
 /// How long to wait after a failure.
@@ -74,20 +72,18 @@ pub(super) struct Watched {
     pub(super) lag: Lag,
 }
 
-impl<D: Disk> Logs<D> {
-    /// The writer for the journal of the log directory with the index `dir`. `id` must be random.
-    /// With a `size` of zero, it only deletes the files of earlier processes.
-    pub fn journal_writer<C>(
-        &self,
-        dir: usize,
+impl<D: Disk, C> Writer<D, C> {
+    pub(crate) fn new(
+        journal: Arc<Journal>,
+        disk: D,
         clock: C,
         id: Uuid,
         size: Size,
         mode: OpenMode,
     ) -> Writer<D, C> {
         Writer {
-            journal: self.journals[dir].clone(),
-            disk: self.disk.clone(),
+            journal,
+            disk,
             clock,
             id,
             mode,

@@ -26,10 +26,9 @@ pub(crate) mod route;
 
 use types::{Mono, NextOffset, sometimes};
 
-use self::demand::Demand;
 use crate::format::claims::{DIGESTS_MAX, SECTOR};
 use crate::format::state::Mark;
-use crate::log::Health;
+use crate::write::schedule::demand::Demand;
 use crate::write::tail::JOB_BYTES_MAX;
 
 /// So many bytes are worth a write or a sync of their own.
@@ -106,7 +105,7 @@ pub enum Pace {
 /// What the owner of a log needs from a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Goal {
-    /// The batches are ready for [`crate::Log::start_sync`]. Nobody waits for less than that sync, so
+    /// The batches are ready for [`crate::jobs::Jobs::start_sync`]. Nobody waits for less than that sync, so
     /// the job may defer its write.
     Prepare,
     /// The batches survive the end of the process.
@@ -372,4 +371,13 @@ impl WriteSchedule {
         }
         self.demand.tick(now);
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    Online,
+    /// The disk is full. Reads work, but appends are refused until there is space.
+    Full,
+    /// The disk failed. The log must be opened again.
+    Offline,
 }

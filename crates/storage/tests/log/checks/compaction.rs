@@ -79,9 +79,9 @@ pub fn what_was_deleted_is_not_replaced() {
     }
     let mut pass = model.start(1 << 20).unwrap();
     let replacement = now(pass.next(&compaction::Alone)).unwrap().unwrap();
-    assert!(model.log.delete_records_before(Offset(30)));
+    assert!(model.log.maintenance().delete_records_before(Offset(30)));
     flush(&mut model.log, true).unwrap();
-    assert!(!model.log.replace_segments(replacement));
+    assert!(!model.log.maintenance().replace_segments(replacement));
     flush(&mut model.log, true).unwrap();
     model.start = 30;
     model.check().unwrap();
@@ -91,8 +91,8 @@ pub fn what_was_merged_with_deleted_records_stays() {
     let mut model = three_segments();
     let mut pass = model.start(1 << 20).unwrap();
     let replacement = now(pass.next(&compaction::Alone)).unwrap().unwrap();
-    assert!(model.log.delete_records_before(Offset(1)));
-    assert!(model.log.replace_segments(replacement));
+    assert!(model.log.maintenance().delete_records_before(Offset(1)));
+    assert!(model.log.maintenance().replace_segments(replacement));
     flush(&mut model.log, true).unwrap();
     model.start = 1;
     model.check().unwrap();
@@ -109,7 +109,7 @@ pub fn crashes_while_segments_are_replaced() {
         assert_eq!(recovered.alarms, Vec::<String>::new());
         compaction::check(&log, &model).unwrap();
         assert!(
-            !log.save_rebuilt_indexes(),
+            !log.maintenance().save_rebuilt_indexes(),
             "recovery has left a torn index"
         );
     }

@@ -33,7 +33,7 @@ pub fn a_damaged_last_sector_is_no_torn_tail() {
         all.push(append(&mut log, &batch(number, 1, 300, 100), 0).2);
         flush(&mut log, sync).unwrap();
     }
-    let sync = log.start_sync(true).unwrap();
+    let sync = log.jobs().start_sync(true).unwrap();
     assert_eq!(log.finish_sync(now(sync)).durable, NextOffset(7));
     disk.damage(&segment(), |bytes| bytes[all.concat().len() - 1] ^= 1);
     let (log, recovered) = open(&disk, &large()).unwrap();
@@ -128,7 +128,11 @@ pub fn a_flipped_bit_is_not_served() {
     let (disk, all) = five();
     let (log, _) = open(&disk, &large()).unwrap();
     disk.damage(&segment(), |bytes| bytes[all[0].len() + 100] ^= 1);
-    let read = now(log.read(Offset(1), NextOffset(2), 1, true).unwrap().run());
+    let read = now(log
+        .reads()
+        .read(Offset(1), NextOffset(2), 1, true)
+        .unwrap()
+        .run());
     assert!(matches!(read, Err(ReadError::Faulty { .. })));
 }
 
@@ -158,7 +162,7 @@ pub fn a_damaged_state_is_not_an_empty_log() {
         append(&mut log, &batch(i, 1, 900, 100), 0);
     }
     flush(&mut log, true).unwrap();
-    log.delete_records_before(Offset(4));
+    log.maintenance().delete_records_before(Offset(4));
     flush(&mut log, true).unwrap();
     disk.damage(&dir().join("log-state"), |bytes| bytes[30] ^= 1);
     let (log, _) = open(&disk, &small).unwrap();
@@ -276,7 +280,7 @@ pub fn a_deleted_transaction_does_not_stay_open() {
             }
             flush(&mut model.log, true);
         }
-        model.log.delete_records_before(Offset(3));
+        model.log.maintenance().delete_records_before(Offset(3));
         flush(&mut model.log, true);
         let disk = &model.disk;
         if let Some(newest) = snapshots(disk).last() {
@@ -310,7 +314,11 @@ pub fn a_batch_of_another_partition() {
     disk.damage(&segment(), |bytes| {
         bytes[first.len()..first.len() + foreign.len()].copy_from_slice(&foreign);
     });
-    let read = now(log.read(Offset(1), NextOffset(4), 1, true).unwrap().run());
+    let read = now(log
+        .reads()
+        .read(Offset(1), NextOffset(4), 1, true)
+        .unwrap()
+        .run());
     assert!(matches!(read, Err(ReadError::Faulty { .. })));
 }
 
@@ -321,7 +329,7 @@ pub fn recovery_refuses_a_batch_that_fits() {
         bytes[..foreign.len()].copy_from_slice(&foreign)
     });
     let (log, _) = open(&disk, &large()).unwrap();
-    assert!(log.read(Offset(0), NextOffset(5), 1, true).is_err());
+    assert!(log.reads().read(Offset(0), NextOffset(5), 1, true).is_err());
 }
 
 pub fn a_block_of_another_partition_is_not_served() {
@@ -334,7 +342,7 @@ pub fn a_block_of_another_partition_is_not_served() {
     });
     let (log, _) = open(&disk, &large()).unwrap();
     for (offset, stored) in (0..).map(Offset).zip(&all) {
-        if let Ok(read) = log.read(offset, NextOffset(5), 1, true) {
+        if let Ok(read) = log.reads().read(offset, NextOffset(5), 1, true) {
             assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
         }
     }

@@ -30,7 +30,7 @@ pub fn a_failed_sync_is_not_tried_again() {
     let (_, mut log, error) = failing_sync();
     assert!(matches!(error, JobError::Failed { .. }));
     assert_eq!(log.health(), Health::Offline);
-    assert!(log.start_job(Goal::Sync).is_none());
+    assert!(log.jobs().start_job(Goal::Sync).is_none());
     assert_eq!(log.durable_end(), NextOffset(5));
 }
 
@@ -121,6 +121,7 @@ pub fn indexes_after_appends_taken_back() {
     flush(&mut log, true).unwrap();
     for (offset, stored) in all.iter().enumerate() {
         let plan = log
+            .reads()
             .read(Offset(offset as i64), NextOffset(8), 1, true)
             .unwrap();
         assert!(
@@ -130,6 +131,7 @@ pub fn indexes_after_appends_taken_back() {
     }
     let end = log.log_end_offset();
     let found = now(log
+        .reads()
         .offset_for_timestamp(TimestampMs(3), end, 1 << 20)
         .unwrap()
         .run(&mut ()));

@@ -49,6 +49,7 @@ pub fn offsets_far_from_the_base() {
     flush(&mut log, true).unwrap();
     for (i, stored) in all.iter().enumerate() {
         let plan = log
+            .reads()
             .read(Offset(70_000 + i as i64), NextOffset(70_020), 1, true)
             .unwrap();
         assert!(
@@ -66,7 +67,10 @@ pub fn offsets_far_from_the_base() {
 pub fn reads_stop_at_their_limit() {
     let (disk, all) = five();
     let (log, _) = open(&disk, &large()).unwrap();
-    let plan = log.read(Offset(0), NextOffset(2), 1 << 20, true).unwrap();
+    let plan = log
+        .reads()
+        .read(Offset(0), NextOffset(2), 1 << 20, true)
+        .unwrap();
     assert!(now(plan.run()).unwrap().chunks.concat() == all[..2].concat());
 }
 
@@ -82,7 +86,10 @@ pub fn a_batch_read_ahead_of_another_partition() {
         }
         flush(&mut log, true).unwrap();
         for (at, stored) in (0..).zip(stored) {
-            let plan = log.read(Offset(at), NextOffset(20), 700, true).unwrap();
+            let plan = log
+                .reads()
+                .read(Offset(at), NextOffset(20), 700, true)
+                .unwrap();
             assert_eq!(now(plan.run_ahead(&ahead)).unwrap().chunks, [stored]);
         }
     }
@@ -92,7 +99,8 @@ pub fn a_prepared_read_serves_only_a_plan_that_it_fits() {
     let disk = MemDisk::default();
     let (log, other) = (indexed(&disk, 9, 500), indexed(&MemDisk::default(), 9, 400));
     let plan = |log: &Log<MemDisk>, from, max, bytes| {
-        log.read(Offset(from), NextOffset(max), bytes, false)
+        log.reads()
+            .read(Offset(from), NextOffset(max), bytes, false)
             .unwrap()
     };
     let fitting = (&log, 1, 9, 3_000);

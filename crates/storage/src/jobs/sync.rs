@@ -20,13 +20,15 @@ use env::Disk;
 use futures_util::future::BoxFuture;
 use types::NextOffset;
 
+use crate::error::is_full;
 use crate::format::state::Mark;
-use crate::log::{Health, Log};
-use crate::write::failure::{Failure, is_full};
+use crate::jobs::Jobs;
+use crate::write::failure::Failure;
 use crate::write::job::{JobOutcome, Syncing};
 use crate::write::journal::{Entry, Handover, Journal, OpenFiles};
+use crate::write::schedule::Health;
 
-/// The result of a sync. Pass it to [`Log::finish_sync`].
+/// The result of a sync. Pass it to [`Jobs::finish_sync`].
 pub struct SyncDone<D: Disk> {
     mark: Mark,
     /// The number of its claim.
@@ -45,7 +47,7 @@ impl<D: Disk> SyncDone<D> {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl<D: Disk> Jobs<'_, D> {
     /// Syncs everything that is written now. Returns `None` if it is already durable, or if a job
     /// must run first. A job with [`crate::Goal::Sync`] does both. `is_awaited` says whether a client
     /// waits for the sync.
@@ -64,17 +66,20 @@ impl<D: Disk> Log<D> {
             None => Box::pin(sync_files(
                 written,
                 Syncing {
-                    dir: self.dir.clone(),
+                    dir: self.contents.dir.clone(),
                     data,
                     claims_file: self.write_files.claims().cloned(),
-                    claim: (written != durable)
-                        .then(|| self.progress.claim(durable, written, &[], &self.config)),
+                    claim: (written != durable).then(|| {
+                        (self.contents.progress).claim(durable, written, &[], &self.contents.config)
+                    }),
                     dir_dirty: is_dir_changed,
                 },
             )),
         };
-        if let Some(journal) = self.dir.journal() {
-            journal.gauge.note_sync(self.progress.unsynced_bytes());
+        if let Some(journal) = self.contents.dir.journal() {
+            journal
+                .gauge
+                .note_sync(self.contents.progress.unsynced_bytes());
         }
         Some(sync)
     }
@@ -84,38 +89,37 @@ impl<D: Disk> Log<D> {
     pub fn announce_sync(&mut self, awaited: NextOffset) {
         let from = self.start_of_next_sync();
         let is_coming = awaited > from.offset
-            && self.fits_journal(from, self.tail.mark(), true)
+            && self.fits_journal(from, self.contents.tail.mark(), true)
             && self.can_write_plainly();
         self.announcer.announce(is_coming);
     }
 
     /// Drops written batches from memory, except those that the next sync may give to the journal.
     pub fn drop_cache(&mut self) {
-        let written = self.progress.written().mark;
+        let written = self.contents.progress.written().mark;
         let from = self.start_of_next_sync();
         let may_be_needed = self.fits_journal(from, written, true);
-        self.tail
-            .evict_before(if may_be_needed { from } else { written });
+        (self.contents.tail).evict_before(if may_be_needed { from } else { written });
     }
 
     pub(crate) fn start_of_next_sync(&self) -> Mark {
         self.schedule
             .running_sync()
-            .unwrap_or(self.progress.durable())
+            .unwrap_or(self.contents.progress.durable())
     }
 
     /// Whether the batches between the marks are few enough for an entry.
     pub(crate) fn fits_journal(&self, from: Mark, to: Mark, is_awaited: bool) -> bool {
         let takes = |it: &Arc<Journal>| it.gauge.takes(to.position - from.position, is_awaited);
-        from.segment == to.segment && self.dir.journal().is_some_and(takes)
+        from.segment == to.segment && self.contents.dir.journal().is_some_and(takes)
     }
 
     /// The batches between the marks, if they are few and in memory.
     fn batches_for_entry(&self, from: Mark, to: Mark, is_awaited: bool) -> Option<Vec<Bytes>> {
         let batches = (self.fits_journal(from, to, is_awaited))
-            .then(|| self.tail.bytes(to.segment, from.position, to.position))?;
+            .then(|| (self.contents.tail).bytes(to.segment, from.position, to.position))?;
         let len = batches.iter().map(Bytes::len).sum::<usize>();
-        (len == self.progress.unsynced_bytes() as usize).then_some(batches)
+        (len == self.contents.progress.unsynced_bytes() as usize).then_some(batches)
     }
 
     /// Gives the batches between the marks to the journal. If they do not suit it, but it has earlier
@@ -127,7 +131,10 @@ impl<D: Disk> Log<D> {
         is_awaited: bool,
         handover: Handover,
     ) -> Option<BoxFuture<'static, SyncDone<D>>> {
-        let (journal, partition) = (self.dir.journal()?, self.identity().topic_partition());
+        let (journal, partition) = (
+            self.contents.dir.journal()?,
+            self.contents.dir.identity().topic_partition(),
+        );
         if self.upkeep.is_dir_changed() || !journal.is_open() {
             return None;
         }
@@ -137,8 +144,8 @@ impl<D: Disk> Log<D> {
         }
         let (data, claims, _permit) = self.write_files.share()?;
         // The log can settle before its entry is durable, so the claim does not confirm `to`.
-        let claim = self.progress.claim(from, to, &[], &self.config);
-        let (dir, number) = (self.dir.clone(), claim.number);
+        let claim = (self.contents.progress).claim(from, to, &[], &self.contents.config);
+        let (dir, number) = (self.contents.dir.clone(), claim.number);
         let claims_file = Some(claims.clone());
         let files = Arc::new(OpenFiles {
             data,
@@ -188,16 +195,16 @@ impl<D: Disk> Log<D> {
         let mut rolled_back = None;
         let error = match done.failure {
             // A job has failed meanwhile, so nothing counts as durable any more.
-            None if self.health == Health::Offline => None,
+            None if self.contents.health == Health::Offline => None,
             None => {
                 if let Some(number) = done.claim {
-                    self.progress.claimed(number);
+                    self.contents.progress.claimed(number);
                 }
                 if done.dir_dirty {
                     self.upkeep.dir_synced();
                 }
-                self.progress.set_durable(done.mark);
-                self.progress.forget_digests_before(done.mark);
+                self.contents.progress.set_durable(done.mark);
+                self.contents.progress.forget_digests_before(done.mark);
                 None
             }
             Some(failure) if failure.fence => Some(self.go_offline(&failure)),
@@ -216,7 +223,7 @@ impl<D: Disk> Log<D> {
     /// Bytes of the active segment that are written but not durable.
     #[must_use]
     pub fn unsynced_bytes(&self) -> u32 {
-        self.progress.unsynced_bytes()
+        self.contents.progress.unsynced_bytes()
     }
 }
 

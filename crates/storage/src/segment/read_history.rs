@@ -93,6 +93,12 @@ impl ReadHistory {
     }
 }
 
+/// The largest size of a piece.
+pub(crate) const PIECE_BYTES_MAX: u32 = 1 << 20;
+
+/// How far to read ahead of a reader.
+pub(crate) const AHEAD_BYTES_MAX: usize = 4 << 20;
+
 #[cfg(test)]
 mod tests {
     use super::*;

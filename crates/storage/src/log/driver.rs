@@ -19,13 +19,6 @@
 use std::sync::Arc;
 use std::task::Poll;
 
-use crate::dirs::pulse::{DiskWait, Pulse};
-use crate::error::AppendError;
-use crate::log::{Appended, Health, Log};
-use crate::upkeep::UpkeepDone;
-use crate::write::failure::JobError;
-use crate::write::job::JobDone;
-use crate::write::sync::SyncDone;
 use env::{Clock, Env, Seen};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -34,6 +27,15 @@ use records::BatchHeader;
 use records::pointer::Pointer;
 use tokio::sync::Notify;
 use types::{LeaderEpoch, Mono, NextOffset, Offset, TopicPartition, Wall};
+
+use crate::error::AppendError;
+use crate::jobs::sync::SyncDone;
+use crate::jobs::upkeep::UpkeepDone;
+use crate::log::{Appended, Log};
+use crate::write::failure::JobError;
+use crate::write::job::JobDone;
+use crate::write::pulse::{DiskWait, Pulse};
+use crate::write::schedule::Health;
 
 pub use crate::write::schedule::Pace;
 
@@ -125,7 +127,7 @@ impl<E: Env> LogDriver<E> {
 
     /// Says whether this replica is outside the ISR, so that no producer waits for its disk.
     pub fn set_catches_up(&self, catches_up: bool) {
-        self.log.dir.set_catches_up(catches_up);
+        self.log.contents.dir.set_catches_up(catches_up);
     }
 
     /// Appends a batch. Before the owner decides its position, it must check [`Log::must_roll`].
@@ -226,19 +228,21 @@ impl<E: Env> LogDriver<E> {
         if self.must_reopen {
             return;
         }
-        if let Some(upkeep) = self.log.start_upkeep() {
+        if let Some(upkeep) = self.log.jobs().start_upkeep() {
             self.upkeep = Some((self.fence, None));
             jobs.push(Box::pin(async move { done(Done::Upkeep(upkeep.await)) }));
         }
-        if let Some(goal) = self.log.schedule.next_goal(pace, &self.log.facts())
-            && let Some(job) = self.log.start_job(goal)
+        let facts = self.log.jobs().facts();
+        if let Some(goal) = self.log.schedule.next_goal(pace, &facts)
+            && let Some(job) = self.log.jobs().start_job(goal)
         {
             (self.writing, self.is_used) = (Some((self.fence, pulse.wait())), true);
             jobs.push(Box::pin(async move { done(Done::Write(job.await)) }));
         }
         let awaited = self.log.schedule.awaited_end();
-        if self.log.schedule.wants_sync(pace, &self.log.facts())
-            && let Some(sync) = self.log.start_sync(awaited > self.log.durable_end())
+        let (facts, durable) = (self.log.jobs().facts(), self.log.durable_end());
+        if self.log.schedule.wants_sync(pace, &facts)
+            && let Some(sync) = self.log.jobs().start_sync(awaited > durable)
         {
             self.syncing = Some((self.fence, pulse.wait()));
             jobs.push(Box::pin(async move { done(Done::Sync(sync.await)) }));
@@ -250,7 +254,7 @@ impl<E: Env> LogDriver<E> {
         {
             wait.get_or_insert_with(|| pulse.wait());
         }
-        self.log.announce_sync(awaited);
+        self.log.jobs().announce_sync(awaited);
     }
 
     /// Closes the log's files, unless they were used since the last call. Returns the number of
@@ -282,7 +286,7 @@ impl<E: Env> LogDriver<E> {
                 (
                     self.writing.take().unzip(),
                     had_room,
-                    self.log.finish_job(done),
+                    self.log.jobs().finish_job(done),
                 )
             }
             Done::Sync(done) => {
@@ -290,13 +294,13 @@ impl<E: Env> LogDriver<E> {
                 (
                     self.syncing.take().unzip(),
                     had_room,
-                    self.log.finish_sync(done),
+                    self.log.jobs().finish_sync(done),
                 )
             }
             Done::Upkeep(done) => (
                 (self.upkeep.take().map(|it| it.0), None),
                 true,
-                self.log.finish_upkeep(done),
+                self.log.jobs().finish_upkeep(done),
             ),
         };
         let fence = fence.expect("what ends was begun");

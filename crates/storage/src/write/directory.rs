@@ -10,17 +10,15 @@ use env::{Disk, IoClass};
 use tokio::sync::SemaphorePermit;
 use types::NextOffset;
 
-use crate::config::LogIdentity;
-use crate::dirs::file_budget::FileBudget;
-use crate::dirs::leases::Lease;
-use crate::dirs::logs::Logs;
-use crate::dirs::space::{Grant, Pressure};
 use crate::error::StorageError;
-use crate::format::names;
-use crate::format::{bad_sectors, files};
+use crate::format::identity::LogIdentity;
+use crate::format::{bad_sectors, files, index, names};
 use crate::write::deferred::Deferred;
 use crate::write::failure::Failure;
+use crate::write::file_budget::FileBudget;
 use crate::write::journal::{Journal, User};
+use crate::write::leases::Lease;
+use crate::write::space::{Grant, Pressure};
 
 /// Encoding or decoding a file of this size takes about a millisecond.
 const LARGE_FILE_BYTES: usize = 256 << 10;
@@ -32,7 +30,7 @@ pub(crate) struct Directory<D: Disk> {
     identity: LogIdentity,
     seed: u32,
     /// The right to use the directory. While anybody can write here, no other log gets it.
-    lease: Option<Lease>,
+    _lease: Option<Lease>,
     budget: Arc<FileBudget>,
     grant: Grant,
     /// `None` for the metadata log, and for reads.
@@ -56,7 +54,7 @@ impl<D: Disk> Directory<D> {
             path,
             identity,
             seed,
-            lease: None,
+            _lease: None,
             budget: FileBudget::new(usize::MAX),
             grant: Grant::default(),
             journal,
@@ -81,16 +79,20 @@ impl<D: Disk> Directory<D> {
     }
 
     /// Adds the right to use the directory, and what the logs of the node share.
-    pub(crate) fn owned(mut self, lease: Lease, logs: &Logs<D>) -> Directory<D> {
-        self.lease = Some(lease);
-        self.budget = logs.budget.clone();
-        let mut dirs = logs.placement().dirs().iter();
-        if let Some(home) = dirs.find(|it| self.path.parent() == Some(&it.path)) {
-            self.grant = Grant::new(home.space.clone());
+    pub(crate) fn owned(
+        self,
+        lease: Lease,
+        budget: Arc<FileBudget>,
+        grant: Grant,
+        journal: Option<Arc<Journal>>,
+    ) -> Directory<D> {
+        Directory {
+            _lease: Some(lease),
+            budget,
+            grant,
+            journal,
+            ..self
         }
-        self.journal =
-            (self.journal.and(self.path.parent())).map(|dir| logs.journal_of(dir).clone());
-        self
     }
 
     /// For reads. They do not change anything and can take long, so they do not keep the directory.
@@ -233,10 +235,8 @@ impl<D: Disk> Directory<D> {
         self.seed
     }
 
-    /// The seed for the index files of a segment. It contains the checksums of the batches, so that files which a
-    /// crash left of other batches with the same base offset are not used.
     pub(crate) fn index_seed(&self, chain: u32) -> u32 {
-        self.seed ^ chain
+        index::index_seed(self.seed, chain)
     }
 
     pub(crate) fn chain_of_index_seed(&self, index_seed: u32) -> u32 {

@@ -9,40 +9,39 @@ use env::Disk;
 use partition::ProducerState;
 use types::{Offset, sometimes};
 
-use crate::dirs::directory::Directory;
-use crate::format::checkpoint::Unwritten;
+use crate::format::checkpoint::{Unwritten, estimated_bytes};
 use crate::format::index::SegmentIndex;
 use crate::format::state::SegmentRow;
 use crate::format::{files, names, producer_snapshot};
-use crate::segment::closed_segments::write_tags_last;
+use crate::write::directory::Directory;
 use crate::write::failure::{Failure, step};
-use crate::write::job::{replace, sync_dir};
+use crate::write::job::{replace, sync_dir, write_tags_last};
 
 /// What to do, in this order.
 pub(crate) struct Round {
     /// The new file `log-start`, if the segments from compaction or new batches have gaps.
-    pub(super) gaps_copy: Option<Bytes>,
-    pub(super) snapshots: Vec<(PathBuf, ProducerState)>,
+    pub(crate) gaps_copy: Option<Bytes>,
+    pub(crate) snapshots: Vec<(PathBuf, ProducerState)>,
     /// Once a snapshot counts as written, closed segments may be deleted, and `log-state` may name it.
     /// If neither can happen, its name becomes durable when the first segment is closed.
-    pub(super) syncs_snapshots: bool,
-    pub(super) state: Option<Bytes>,
+    pub(crate) syncs_snapshots: bool,
+    pub(crate) state: Option<Bytes>,
     /// The new start of the log, and its file `log-start`.
-    pub(super) start: Option<(Offset, Bytes)>,
+    pub(crate) start: Option<(Offset, Bytes)>,
     /// Segments from compaction.
-    pub(super) swaps: Vec<Swap>,
-    pub(super) indexes: Vec<(SegmentRow, SegmentIndex)>,
-    pub(super) removals: Vec<PathBuf>,
-    pub(super) checkpoint: Option<Arc<Unwritten>>,
+    pub(crate) swaps: Vec<Swap>,
+    pub(crate) indexes: Vec<(SegmentRow, SegmentIndex)>,
+    pub(crate) removals: Vec<PathBuf>,
+    pub(crate) checkpoint: Option<Arc<Unwritten>>,
 }
 
 /// How much of a [`Round`] is done.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Completed {
-    pub(super) snapshots: usize,
-    pub(super) start: Option<Offset>,
-    pub(super) swaps: usize,
-    pub(super) removals: usize,
+    pub(crate) snapshots: usize,
+    pub(crate) start: Option<Offset>,
+    pub(crate) swaps: usize,
+    pub(crate) removals: usize,
 }
 
 /// A segment from compaction that must be put in place.
@@ -119,7 +118,7 @@ impl Round {
             completed.removals += 1;
         }
         if let Some(checkpoint) = self.checkpoint.clone() {
-            checkpoint.write(dir).await?;
+            write_checkpoint(checkpoint, dir).await?;
         }
         Ok(())
     }
@@ -149,4 +148,15 @@ async fn place<D: Disk>(dir: &Directory<D>, swap: &Swap) -> Result<(), Failure> 
         Err(failure) if !failure.fence => Ok(()),
         written => written,
     }
+}
+
+/// It is only a shortcut, so a lack of space is no error.
+pub(crate) async fn write_checkpoint<D: Disk>(
+    checkpoint: Arc<Unwritten>,
+    dir: &Directory<D>,
+) -> Result<(), Failure> {
+    let size = estimated_bytes(&checkpoint.index, &checkpoint.note.producers);
+    let bytes = dir.compute(size, move || checkpoint.encode()).await;
+    let written = replace(dir, names::CHECKPOINT, &bytes).await;
+    written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })
 }

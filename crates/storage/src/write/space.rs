@@ -107,7 +107,7 @@ impl Space {
         self.grants().bytes
     }
 
-    /// Whether the logs should be asked for [`crate::Log::give_back_space`].
+    /// Whether the logs should be asked for [`crate::upkeep::Maintenance::give_back_space`].
     #[must_use]
     pub fn wants_space_back(&self) -> bool {
         self.grants().are_scarce()

@@ -9,7 +9,7 @@ use std::ops::Range;
 use env::Disk;
 use types::{Offset, sometimes};
 
-use crate::log::Log;
+use crate::contents::Contents;
 
 /// Reads and pauses count when they add up to so many of the smallest direct writes: by default, to 1 MiB.
 const READ_WRITES_MIN: usize = 32;
@@ -37,49 +37,46 @@ pub(crate) struct LateReaders {
 }
 
 impl LateReaders {
-    pub(crate) fn need_page_cache(&self) -> bool {
-        self.credit > 0
-    }
-}
-
-impl<D: Disk> Log<D> {
-    /// A consumer gets about so many bytes.
-    pub fn note_consumer(&mut self, bytes: usize) {
-        let late = &mut self.write_files.late_readers;
-        late.unread = 0;
-        late.patience = (late.patience + PATIENCE_PER_BYTE * bytes).min(PATIENCE_BYTES_MAX);
+    pub(crate) fn note_consumer(&mut self, bytes: usize) {
+        self.unread = 0;
+        self.patience = (self.patience + PATIENCE_PER_BYTE * bytes).min(PATIENCE_BYTES_MAX);
     }
 
-    /// Call it after each append, with its bytes. If that `is_affordable`, a log whose readers need its
-    /// files goes on to write through the page cache.
-    pub fn serve_late_readers(&mut self, appended: usize, is_affordable: bool) {
-        let (unit, end) = (self.config.direct_bytes_min, self.written_end());
+    /// `appended` bytes were just appended.
+    pub(crate) fn serve<D: Disk>(
+        &mut self,
+        contents: &Contents<D>,
+        appended: usize,
+        is_affordable: bool,
+    ) {
+        let (unit, end) = (contents.config.direct_bytes_min, contents.written_end());
         let read_min = unit.saturating_mul(READ_WRITES_MIN);
         let credit_min = unit.saturating_mul(CREDIT_WRITES_MIN).max(1);
-        let late = &mut self.write_files.late_readers;
-        let had_credit = late.credit > 0;
-        late.credit = late.credit.saturating_sub(appended);
-        late.read += self.dir_for_reads.take_bytes_read();
+        let had_credit = self.credit > 0;
+        self.credit = self.credit.saturating_sub(appended);
+        self.read += contents.dir_for_reads.take_bytes_read();
         if !is_affordable {
-            (late.read, late.credit) = (0, late.credit.min(credit_min));
-        } else if late.read > read_min {
+            (self.read, self.credit) = (0, self.credit.min(credit_min));
+        } else if self.read > read_min {
             sometimes!(Uncommon: "a log uses the page cache for readers that are behind");
-            let earned = late.credit + CREDIT_PER_BYTE * std::mem::take(&mut late.read);
-            late.credit = earned.max(credit_min).min(CREDIT_BYTES_MAX);
-        } else if late.patience > 0 && late.unread > read_min.max(self.tail.cached_bytes()) {
+            let earned = self.credit + CREDIT_PER_BYTE * std::mem::take(&mut self.read);
+            self.credit = earned.max(credit_min).min(CREDIT_BYTES_MAX);
+        } else if self.patience > 0 && self.unread > read_min.max(contents.tail.cached_bytes()) {
             sometimes!(Uncommon: "a log uses the page cache while its consumers pause");
-            late.credit = late.credit.max(credit_min);
+            self.credit = self.credit.max(credit_min);
         }
-        if had_credit && late.credit == 0 {
-            late.cached = self.dir.direct_end().position()..end.position();
+        if had_credit && self.credit == 0 {
+            self.cached = contents.dir.direct_end().position()..end.position();
         }
-        late.unread = late.unread.saturating_add(appended);
-        late.patience = late.patience.saturating_sub(appended);
+        self.unread = self.unread.saturating_add(appended);
+        self.patience = self.patience.saturating_sub(appended);
     }
 
-    /// Whether the page cache probably has the record. Data from direct I/O is not in it.
-    pub(crate) fn is_cached(&self, offset: Offset) -> bool {
-        !offset.is_before(self.dir.direct_end())
-            || self.write_files.late_readers.cached.contains(&offset)
+    pub(crate) fn has_cached(&self, offset: Offset) -> bool {
+        self.cached.contains(&offset)
+    }
+
+    pub(crate) fn need_page_cache(&self) -> bool {
+        self.credit > 0
     }
 }

@@ -7,10 +7,10 @@ use env::{Disk, OpenMode};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::config::LogConfig;
-use crate::dirs::file_budget::FileBudget;
+use crate::jobs::write_sizes::Sizes;
+use crate::read::late_readers::LateReaders;
+use crate::write::file_budget::FileBudget;
 use crate::write::job::Writer;
-use crate::write::late_readers::LateReaders;
-use crate::write::write_sizes::Sizes;
 
 pub(crate) struct WriteFiles<D: Disk> {
     writer: Option<Writer<D>>,
