@@ -5,10 +5,11 @@
 //! external packages for pure crates and one for portable crates. Dependencies of tests are not
 //! checked.
 //!
-//! [`leaks`] checks the source code. [`seams`] checks the structure inside the node.
+//! [`leaks`] checks the source code. [`seams`] and [`storage`] check the structure inside the node.
 
 mod leaks;
 mod seams;
+mod storage;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -88,6 +89,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         problems.extend(seams::check_dependencies(package));
     }
     problems.extend(seams::check_sources(root)?);
+    problems.extend(storage::check(root)?);
     if problems.is_empty() {
         return Ok(());
     }
