@@ -89,13 +89,6 @@ impl Explained {
 }
 
 impl View {
-    /// Runs a scenario. `file` is the path of its file. A view does not know the subject of its
-    /// violation, so prefer [`Explained::of`].
-    #[must_use]
-    pub fn of(scenario: &Scenario, file: &std::path::Path) -> View {
-        View::with_evidence(scenario, file).0
-    }
-
     fn with_evidence(scenario: &Scenario, file: &std::path::Path) -> (View, Evidence) {
         let (outcome, mut recording, evidence) =
             record_with(scenario, Recorder::start_with_evidence);
@@ -108,21 +101,6 @@ impl View {
             scenario: Some(scenario.to_toml()),
         };
         (view, evidence)
-    }
-
-    /// The violation, a history, and the logs of the replicas at the end. With `all`, every entry is
-    /// shown.
-    ///
-    /// Each line has a column for each node, with its state in the partition of the violation.
-    #[must_use]
-    pub fn text(&self, all: bool) -> String {
-        self.text_with(&self.explanation(&Evidence::default()), all)
-    }
-
-    /// The page. It needs no other file and no network.
-    #[must_use]
-    pub fn page(&self) -> String {
-        self.page_with(&self.explanation(&Evidence::default()))
     }
 
     fn explanation(&self, evidence: &Evidence) -> Explanation {

@@ -13,7 +13,7 @@ use types::{ErrorCode, Offset};
 use super::Call;
 use super::quorum::WithError;
 use crate::context::Context;
-use crate::guard::{AlterConfigs, Delete, needs, with_partition};
+use crate::guard::{Delete, needs, with_partition};
 use crate::net::answer::Reply;
 
 needs!(OttlaAlterBucketRequest: only AlterConfigs on Cluster);

@@ -19,11 +19,9 @@ fn delete_before(offset: i64) -> DeleteRecordsRequest {
             partitions: vec![DeleteRecordsPartition {
                 partition_index: 0,
                 offset,
-                ..Default::default()
             }],
         }],
         timeout_ms: 5_000,
-        ..Default::default()
     }
 }
 

@@ -364,12 +364,10 @@ pub fn a_search_for_the_largest_time_in_a_cut_segment_decompresses_one_batch() {
         let partitions = vec![DeleteRecordsPartition {
             partition_index: 0,
             offset: 1,
-            ..Default::default()
         }];
         let deletion = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic { name, partitions }],
             timeout_ms: 5_000,
-            ..Default::default()
         };
         Wire::connect(&env)
             .await

@@ -93,12 +93,10 @@ async fn errors(wire: &mut Wire) -> Vec<(&'static str, Vec<i16>)> {
                 .map(|partition_index| DeleteRecordsPartition {
                     partition_index,
                     offset: 0,
-                    ..Default::default()
                 })
                 .collect(),
         }],
         timeout_ms: 1000,
-        ..Default::default()
     };
     let answer = wire.ask(&request, 2, 5000).await.expect("an answer");
     let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);

@@ -63,11 +63,9 @@ impl Cluster {
                 partitions: vec![DeleteRecordsPartition {
                     partition_index: 0,
                     offset,
-                    ..Default::default()
                 }],
             }],
             timeout_ms: 5_000,
-            ..Default::default()
         };
         ErrorCode(self.ask(broker, request, 2).topics[0].partitions[0].error_code)
     }

@@ -120,11 +120,9 @@ fn a_session_learns_of_deletions_in_resting_partitions() {
                 partitions: vec![DeleteRecordsPartition {
                     partition_index: 0,
                     offset: 1,
-                    ..Default::default()
                 }],
             }],
             timeout_ms: 5_000,
-            ..Default::default()
         };
         admin.ask(&trim, 2, 60_000).await.unwrap();
         let starts = consumer.fetch().await.into_iter();

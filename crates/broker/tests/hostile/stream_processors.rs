@@ -135,7 +135,6 @@ pub fn logs_take_turns_to_move_their_starts_and_none_keeps_its_turn() {
     let partitions = (0..PARTITIONS).map(|partition_index| DeleteRecordsPartition {
         partition_index,
         offset: 2,
-        ..Default::default()
     });
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
@@ -143,7 +142,6 @@ pub fn logs_take_turns_to_move_their_starts_and_none_keeps_its_turn() {
             partitions: partitions.collect(),
         }],
         timeout_ms: 30_000,
-        ..Default::default()
     };
     let mut site = filled(limits().open_files);
     let descriptors = site.descriptors.clone();
@@ -175,7 +173,6 @@ pub fn a_log_with_a_new_leader_moves_its_start_out_of_turn() {
         let partitions = vec![DeleteRecordsPartition {
             partition_index: 0,
             offset: 1,
-            ..Default::default()
         }];
         request.topics.push(DeleteRecordsTopic { name, partitions });
     }

@@ -161,7 +161,6 @@ fn trim(nodes: &mut Nodes) {
     let request = DeleteRecordsRequest {
         topics,
         timeout_ms: 20_000,
-        ..Default::default()
     };
     let leader = nodes.leaders(1, "big")[0];
     assert_eq!(

@@ -43,13 +43,11 @@ impl<E: Env> Admin<E> {
                                 DeleteRecordsPartition {
                                     partition_index,
                                     offset: before.map_or(-1, |offset| offset.0),
-                                    ..Default::default()
                                 }
                             })
                             .collect(),
                     })
                     .collect(),
-                ..Default::default()
             },
             split: |response: protocol::DeleteRecordsResponse| {
                 let mut results = Vec::new();

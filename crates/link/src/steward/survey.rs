@@ -37,7 +37,7 @@ pub(super) async fn survey(site: &Site) -> Survey {
     let asked = Vec::from_iter(
         image
             .brokers()
-            .filter(|it| !it.locked)
+            .filter(|it| !it.fenced)
             .map(|it| site.host.report_of(it.id)),
     );
     let links = join_all(asked)
