@@ -91,12 +91,17 @@ fn a_bucket_with_receipts_opens() {
     opens_whole("objects-1-receipts/one-killed");
 }
 
+#[test]
+fn a_bucket_with_a_record_of_its_custody_opens() {
+    opens_whole("objects-2/one-killed");
+}
+
 /// A cluster that had lost its custody would take its own heartbeats for those of another history, and refuse a flush.
 #[test]
 fn an_upgrade_moves_the_custody_of_the_bucket() {
     let (dir, expected) = unpack("objects-1-receipts/one-killed");
     let node = start(dir);
-    let flush = ["objects", "flush", "--timeout", "4m"];
+    let flush = ["objects", "flush"];
     expected.iter().for_each(|it| await_rows(&node, it));
     node.ask(&flush).expect(0);
     let raised = node.ask(&["cluster", "upgrade", "--yes", "--output", "json"]);

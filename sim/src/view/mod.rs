@@ -75,13 +75,15 @@ impl Explained {
         self.view.history(&self.explanation)
     }
 
-    /// As [`View::text`].
+    /// The violation, a history, and the logs of the replicas at the end. With `all`, every entry is shown.
+    ///
+    /// Each line has a column for each node, with its state in the partition of the violation.
     #[must_use]
     pub fn text(&self, all: bool) -> String {
         self.view.text_with(&self.explanation, all)
     }
 
-    /// As [`View::page`].
+    /// The page. It needs no other file and no network.
     #[must_use]
     pub fn page(&self) -> String {
         self.view.page_with(&self.explanation)
