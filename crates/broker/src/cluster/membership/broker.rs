@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use env::{Clock, Env, race, race3, watch};
+use env::{Clock, Either3, Env, race, race3, watch};
 use flow::wait::{pause, within};
 use metadata::{BrokerRegistration, Image};
 use protocol::broker_registration_request::{Feature, Listener};
@@ -275,12 +275,12 @@ impl<E: Env> Lifecycle<E> {
                 self.are_logs_open
                     .wait_for(|are_open| is_opening && *are_open),
             );
-            within(
-                env,
-                image.broker_config().broker_heartbeat_interval_ms.max(1),
-                news,
-            )
-            .await;
+            let interval_ms = image.broker_config().broker_heartbeat_interval_ms.max(1);
+            let news = within(env, interval_ms, news).await;
+            // The metadata of a node that has failed end, which is no reason to hurry.
+            if let Some(Either3::Second(Err(_)) | Either3::Third(Err(_))) = news {
+                pause(env, interval_ms).await;
+            }
         }
     }
 }
