@@ -243,6 +243,14 @@ pub trait Disk: Clone + Send + Sync + 'static {
         std::future::ready(())
     }
 
+    /// Tells a directory from a copy of it. The default is for a disk whose directories nobody can copy.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    fn place_of(_dir: &Path) -> io::Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Joins a directory and a name.
     #[must_use]
     fn join(dir: &Path, name: &str) -> PathBuf {

@@ -83,8 +83,8 @@ impl<E: Env> Streams<E> {
     /// Where to keep the stores. Default: in memory, so that each start restores them.
     ///
     /// A backend with files also keeps the identity of the instance. After a crash, the instance
-    /// gets its tasks back without waiting for a session timeout. A copy of the directory of
-    /// `Fjall` keeps the state, and gets another identity.
+    /// gets its tasks back without waiting for a session timeout. A copy of its directory
+    /// keeps the state, and gets another identity.
     pub fn state(mut self, backend: impl Backend) -> Self {
         self.backend = Box::new(backend);
         self

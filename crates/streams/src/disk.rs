@@ -5,11 +5,10 @@
 
 use std::io;
 use std::ops::Bound;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use client::Bytes;
 use fjall::config::{BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry};
@@ -248,16 +247,7 @@ impl Backend for Fjall {
     /// A copy of the files has another inode. A copy of the whole disk is on another host.
     #[allow(clippy::disallowed_methods, reason = "the backend has its own files")]
     fn place(&self) -> io::Result<Option<String>> {
-        let (host, directory) = (rustix::system::uname(), std::fs::metadata(&self.path)?);
-        let created = directory
-            .created()
-            .ok()
-            .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-        Ok(Some(format!(
-            "{:?} {} {created:?}",
-            host.nodename(),
-            directory.ino()
-        )))
+        <env_tokio::TokioDisk as env::Disk>::place_of(&self.path)
     }
 
     fn key_bytes_max(&self) -> usize {

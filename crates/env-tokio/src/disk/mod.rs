@@ -403,6 +403,14 @@ impl Disk for TokioDisk {
         self.run(path, |shared, path| shared.locks.acquire(path))
     }
 
+    fn place_of(dir: &Path) -> io::Result<Option<String>> {
+        let (host, directory) = (rustix::system::uname(), std::fs::metadata(dir)?);
+        let created = directory.created().ok();
+        let created = created.and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
+        let inode = std::os::unix::fs::MetadataExt::ino(&directory);
+        Ok(Some(format!("{:?} {inode} {created:?}", host.nodename())))
+    }
+
     fn unlock_dir(&self, path: &Path) -> impl Future<Output = ()> + Send + 'static {
         let (released, done) = tokio::sync::oneshot::channel::<()>();
         let locks = self.shared.locks.take(|dir| dir == path);

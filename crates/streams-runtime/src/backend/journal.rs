@@ -161,6 +161,10 @@ impl<F: File> Tail<F> {
 }
 
 impl<D: Disk> Backend for Journaled<D> {
+    fn place(&self) -> io::Result<Option<String>> {
+        D::place_of(&self.directory)
+    }
+
     fn get(&self, space: Space, key: &[u8]) -> io::Result<Option<Bytes>> {
         self.memory.get(space, key)
     }

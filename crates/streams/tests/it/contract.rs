@@ -34,21 +34,23 @@ async fn reads_equal_those_of_a_sorted_map() {
 
 #[tokio::test]
 async fn a_copy_of_the_files_is_another_place() {
-    let [original, copy] = ["original", "copy"].map(|it| Kind::Fjall.directory(it));
-    let place = async |directory: &Path| {
-        let backend = Kind::Fjall.open(directory).await.unwrap();
-        let place = backend.place().unwrap();
-        backend.close().await.unwrap();
-        place
-    };
-    let first = place(&original).await;
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .args([&original, &copy])
-        .status();
-    assert!(copied.unwrap().success());
-    assert_eq!(place(&original).await, first);
-    assert_ne!(place(&copy).await, first);
+    for kind in KINDS {
+        let [original, copy] = ["original", "copy"].map(|it| kind.directory(it));
+        let place = async |directory: &Path| {
+            let backend = kind.open(directory).await.unwrap();
+            let place = backend.place().unwrap();
+            backend.close().await.unwrap();
+            place
+        };
+        let first = place(&original).await;
+        let copied = std::process::Command::new("cp")
+            .arg("-a")
+            .args([&original, &copy])
+            .status();
+        assert!(copied.unwrap().success());
+        assert_eq!(place(&original).await, first);
+        assert_ne!(place(&copy).await, first);
+    }
 }
 
 #[tokio::test]
