@@ -133,7 +133,8 @@ fn offsets_expire_after_their_time_and_not_before() {
 
 #[test]
 fn a_seed_is_the_same_twice() {
-    let scenario = swarm::draw(3);
+    // A short run shows state that outlives it. The longer one runs in two processes.
+    let scenario = swarm::draw(16);
     let one = || {
         run_scenario(&scenario, TraceOptions::default())
             .0

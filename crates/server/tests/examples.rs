@@ -9,6 +9,7 @@
     reason = "tests of the program: processes, files and pipes of the operating system"
 )]
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
@@ -467,6 +468,9 @@ fn every_example_works() {
     for page in pages.chain(others) {
         examples.extend(examples_of_document(&page));
     }
+    // The manual repeats some examples of the help texts.
+    let mut seen = BTreeSet::new();
+    examples.retain(|it| seen.insert((it.text.clone(), it.needs_node)));
     let examples = Mutex::new(examples.into_iter());
     let failures = Mutex::new(Vec::new());
     std::thread::scope(|scope| {

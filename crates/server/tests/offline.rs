@@ -520,6 +520,8 @@ fn the_simulator_is_a_command_like_others() {
         "run",
         "--seeds",
         "1",
+        // Seed 16 has a short run.
+        "--start=16",
         "--no-shrink",
         "--output",
         "json",

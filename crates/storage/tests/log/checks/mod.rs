@@ -7,16 +7,16 @@ mod failures;
 mod fixtures;
 mod offsets;
 mod owners;
+#[cfg(planted)]
+mod planted;
 
 use std::collections::BTreeSet;
 
-use crate::common::{
-    checkpoints, collisions, deferred, deleted_producers, follower, journal, journal_damage,
-    metadata_log, upkeep,
-};
+use crate::common::{collisions, journal, metadata_log};
 
 type Check = fn();
 
+/// The checks that no other test runs.
 const CHECKS: &[(&str, Check)] = &[
     (
         "compaction-treats-marker-as-record",
@@ -37,10 +37,6 @@ const CHECKS: &[(&str, Check)] = &[
     (
         "compaction-renews-horizon",
         compaction::tombstones_go_in_the_end,
-    ),
-    (
-        "compaction-offset-survives-truncation",
-        follower::records_after_a_truncation_are_dirty,
     ),
     (
         "compaction-drops-last-batch-of-producer",
@@ -75,38 +71,6 @@ const CHECKS: &[(&str, Check)] = &[
         crashes::crashes_while_deleting,
     ),
     (
-        "deferred-write-overtakes-cancelled-one",
-        deferred::nothing_follows_a_cancelled_write,
-    ),
-    (
-        "deferred-writes-are-overtaken",
-        deferred::what_is_reported_as_written_survives_a_kill,
-    ),
-    (
-        "deferred-writes-are-not-read",
-        deferred::readers_get_deferred_batches,
-    ),
-    (
-        "deferred-writes-miss-settling",
-        deferred::crashes_while_writes_are_deferred,
-    ),
-    (
-        "deferred-writes-reach-reopened-log",
-        deferred::a_batch_of_a_dropped_log_does_not_replace_a_later_one,
-    ),
-    (
-        "deferred-writes-miss-sync",
-        deferred::a_sync_of_the_files_includes_deferred_batches,
-    ),
-    (
-        "deferred-write-is-not-awaited",
-        deferred::a_slow_write_does_not_replace_a_later_one,
-    ),
-    (
-        "deferred-write-counts-as-written",
-        deferred::what_is_reported_as_written_survives_a_kill,
-    ),
-    (
         "fetch-gets-read-prepared-for-other-partition",
         offsets::a_prepared_read_serves_only_a_plan_that_it_fits,
     ),
@@ -115,88 +79,20 @@ const CHECKS: &[(&str, Check)] = &[
         offsets::a_prepared_read_serves_only_a_plan_that_it_fits,
     ),
     (
-        "journal-claim-confirms-unsynced-batches",
-        journal::crashes_while_the_journal_refuses,
-    ),
-    (
-        "journal-blanks-replace-groups",
-        journal::blanks_replace_no_group,
-    ),
-    (
-        "journal-second-crash-ends-doubt",
-        journal_damage::damage_to_the_newest_group_leaves_a_doubt,
-    ),
-    (
-        "journal-damaged-end-counts-as-torn",
-        journal_damage::damage_to_the_newest_group_leaves_a_doubt,
-    ),
-    (
-        "journal-forgets-failed-sync",
-        journal::a_failed_sync_is_not_forgotten,
-    ),
-    (
         "journal-replays-truncated-entries",
         journal::truncated_batches_do_not_come_back,
-    ),
-    (
-        "journal-loss-counts-as-empty",
-        journal_damage::no_log_opens_without_the_whole_journal,
     ),
     (
         "journal-feeds-new-log-old-entries",
         journal::a_new_log_does_not_get_the_batches_of_a_deleted_one,
     ),
     (
-        "journal-damage-counts-as-end",
-        journal_damage::a_destroyed_group_costs_only_its_records,
-    ),
-    (
-        "journal-stays-in-newest-part",
-        journal::the_journal_grows_if_many_logs_are_slow_to_settle,
-    ),
-    (
-        "journal-growth-replaces-groups",
-        journal::a_journal_grows_only_at_the_end_of_a_lap,
-    ),
-    (
-        "journal-writes-no-blanks",
-        journal::crashes_while_the_journal_grows,
-    ),
-    (
-        "journal-has-no-parity",
-        journal_damage::each_block_of_the_journal_can_be_damaged,
-    ),
-    (
-        "journal-drops-entries-before-sync",
-        journal::crashes_while_the_ring_turns,
-    ),
-    (
-        "journal-state-outdates-unsettled-entries",
-        journal::a_log_settles_before_its_state_changes,
-    ),
-    (
-        "journal-upkeep-outdates-unsettled-entries",
-        upkeep::crashes_while_records_are_committed,
-    ),
-    (
         "journal-recovery-reuses-numbers",
         journal::entries_are_outdated_without_the_claims,
     ),
     (
-        "journal-ignored-if-claim-is-unreadable",
-        journal::one_claim_is_enough_without_the_state,
-    ),
-    (
         "journal-replays-into-compacted-segment",
         journal::a_compacted_segment_gets_no_entries,
-    ),
-    (
-        "journal-marker-outlasts-it",
-        journal::crashes_while_the_journal_comes_and_goes,
-    ),
-    (
-        "storage-lost-truncation-is-not-repeated",
-        follower::a_lost_truncation_is_repeated,
     ),
     (
         "storage-second-copy-beside-failed-directory",
@@ -247,26 +143,6 @@ const CHECKS: &[(&str, Check)] = &[
         metadata_log::no_topic_serves_its_first_block,
     ),
     (
-        "producer-segment-deleted-before-snapshot",
-        deleted_producers::crashes_while_an_emptied_segment_is_closed,
-    ),
-    (
-        "producer-snapshot-name-is-not-synced",
-        deleted_producers::crashes_while_a_segment_is_deleted_right_after_its_snapshot,
-    ),
-    (
-        "producer-damaged-segment-lacks-snapshot",
-        deleted_producers::a_damaged_segment_leaves_the_producers_of_its_sound_batches,
-    ),
-    (
-        "producer-deep-truncation-forgets-them",
-        deleted_producers::a_deep_truncation_keeps_the_producers_of_deleted_segments,
-    ),
-    (
-        "producer-deep-truncation-forgets-them",
-        deleted_producers::a_repair_that_rereads_keeps_the_producers_of_deleted_segments,
-    ),
-    (
         "txn-recovery-misses-deleted-marker",
         damage::a_deleted_transaction_does_not_stay_open,
     ),
@@ -279,24 +155,8 @@ const CHECKS: &[(&str, Check)] = &[
         collisions::a_lost_sector_is_missing_although_its_digest_fits,
     ),
     (
-        "producer-repaired-snapshot-is-deleted",
-        upkeep::a_repaired_snapshot_stays,
-    ),
-    (
         "producer-replay-hides-damage",
         damage::a_transaction_whose_marker_is_skipped_is_not_served,
-    ),
-    (
-        "storage-recovery-deletes-before-state-is-durable",
-        upkeep::a_kill_and_a_power_loss_during_a_deletion,
-    ),
-    (
-        "compaction-recovery-swaps-before-state-is-durable",
-        upkeep::a_kill_and_a_power_loss_during_a_compaction,
-    ),
-    (
-        "replication-epochs-survive-truncation",
-        follower::crashes_while_truncating,
     ),
     (
         "storage-recovery-skips-checksum",
@@ -400,28 +260,12 @@ const CHECKS: &[(&str, Check)] = &[
         owners::a_topic_made_anew_waits_for_the_old_one,
     ),
     (
-        "storage-claims-survive-truncation",
-        follower::crashes_while_truncating,
-    ),
-    (
-        "storage-believes-read-racing-truncation",
-        follower::reads_that_race_a_truncation,
-    ),
-    (
-        "storage-gap-counts-as-damage",
-        follower::crashes_while_fetching_gaps,
-    ),
-    (
         "storage-reuses-offset-after-damage",
         damage::no_offset_is_given_out_twice,
     ),
     (
         "retention-removes-merged-segment",
         compaction::what_was_merged_with_deleted_records_stays,
-    ),
-    (
-        "compaction-result-survives-truncation",
-        follower::a_compaction_that_races_a_truncation,
     ),
     (
         "storage-unreadable-place-counts-as-empty",
@@ -438,10 +282,6 @@ const CHECKS: &[(&str, Check)] = &[
     (
         "storage-state-precedes-closed-segment",
         crashes::crashes_while_rolling,
-    ),
-    (
-        "storage-cuts-before-state-is-durable",
-        follower::crashes_while_truncating,
     ),
     (
         "storage-acknowledges-before-storing",
@@ -468,10 +308,6 @@ const CHECKS: &[(&str, Check)] = &[
         crashes::crashes_of_synced_batches,
     ),
     (
-        "storage-checkpoint-precedes-sync",
-        checkpoints::crashes_around_checkpoints,
-    ),
-    (
         "storage-rebuilt-index-loses-aborts",
         damage::a_read_that_rebuilds_an_index_keeps_the_aborts,
     ),
@@ -482,18 +318,6 @@ const CHECKS: &[(&str, Check)] = &[
     (
         "storage-late-deletion-renames-new-topic",
         owners::a_slow_deletion_does_not_hit_a_new_topic_of_that_name,
-    ),
-    (
-        "storage-lone-job-runs-beside-upkeep",
-        upkeep::no_segment_is_closed_meanwhile,
-    ),
-    (
-        "storage-start-passes-durable-end",
-        upkeep::the_start_is_never_after_the_durable_end,
-    ),
-    (
-        "storage-failed-upkeep-is-not-repeated",
-        upkeep::a_job_repeats_what_has_failed,
     ),
 ];
 
@@ -509,11 +333,4 @@ fn the_checks_pass() {
             check();
         }
     }
-}
-
-#[cfg(planted)]
-#[test]
-fn every_planted_bug_is_found() {
-    let missed = (CHECKS.iter()).filter(|(bug, check)| !switches::fails_with(bug, check));
-    assert_eq!(Vec::from_iter(missed.map(|(bug, _)| *bug)), [""; 0]);
 }
