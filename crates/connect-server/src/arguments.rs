@@ -232,3 +232,26 @@ fn address(text: &str) -> Result<(String, u16), String> {
     }))
     .ok_or_else(|| "must be like 127.0.0.1:8083".to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_of_the_manual_are_accepted() {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+        let folders = ["using", "operating", "reference"].map(|it| docs.join(it));
+        let mut commands = 0;
+        for page in folders.iter().flat_map(|it| it.read_dir().unwrap()) {
+            let page = std::fs::read_to_string(page.unwrap().path()).unwrap();
+            for line in page.lines().filter(|it| it.starts_with("ottla-connect ")) {
+                let words = line.split_whitespace().take_while(|it| *it != "#");
+                if let Err(error) = Arguments::try_parse_from(words) {
+                    panic!("{line}: {error}");
+                }
+                commands += 1;
+            }
+        }
+        assert!(commands >= 8, "{commands} commands");
+    }
+}
