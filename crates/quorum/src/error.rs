@@ -26,6 +26,10 @@ pub enum QuorumError {
     Copy { mark: String },
     #[error("node {0} was removed from the cluster: start it again if it is to return")]
     Removed(BrokerId),
+    #[error(
+        "the cluster uses a feature that this node lacks: run the same version of Ottla as the other nodes, and if they have ottla.objects.url, set it here too"
+    )]
+    LacksFeature,
     #[error("the controller refused to register this node: {0}")]
     Registration(ErrorCode),
     #[error(

@@ -18,6 +18,7 @@ use env_tokio::TokioEnv;
 use metadata::custody::{Command, Doubt};
 use protocol::Str;
 use tokio::time::Instant;
+use types::ErrorCode;
 
 use crate::doctor::bucket::statuses;
 
@@ -171,7 +172,15 @@ pub(super) fn claim(args: &Claim, output: Output) -> Result<Exit> {
 async fn command(admin: &mut Admin<TokioEnv>, command: Command) -> Result<i64> {
     let result = admin.alter_bucket(command as i8).await;
     let doing = format!("asking for a {command:?}").to_lowercase();
-    Ok(result.map_err(|it| Failure::client(&doing, &it))?)
+    match result {
+        // The broker has forwarded a request that its controller does not know.
+        Err(error) if error.code() == Some(ErrorCode::INVALID_REQUEST) => {
+            let what = format!("{doing}: the active controller runs an older version of Ottla");
+            let next = "restart each node with this version, then repeat the command";
+            bail!(Failure::new(Exit::Failed, what).next(next))
+        }
+        result => Ok(result.map_err(|it| Failure::client(&doing, &it))?),
+    }
 }
 
 /// Waits until the bucket has all that a restore needs beside the records, as of the flush with this number.

@@ -156,6 +156,7 @@ impl<E: Env> Lifecycle<E> {
                         return Ok(response.broker_epoch);
                     }
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => {}
+                    ErrorCode::UNSUPPORTED_VERSION => return Err(QuorumError::LacksFeature),
                     error => return Err(QuorumError::Registration(error)),
                 }
                 sometimes!(Common: "a broker waits for the session of its predecessor");
