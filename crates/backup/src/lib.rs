@@ -6,13 +6,7 @@
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    clippy::disallowed_macros,
     reason = "native: this crate uses the operating system"
-)]
-#![deny(
-    clippy::print_stderr,
-    clippy::print_stdout,
-    reason = "these macros panic if the pipe is closed: use `tell!`, or `writeln!`"
 )]
 
 mod create;

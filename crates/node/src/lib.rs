@@ -11,13 +11,7 @@
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    clippy::disallowed_macros,
     reason = "native: this crate uses the operating system"
-)]
-#![deny(
-    clippy::print_stderr,
-    clippy::print_stdout,
-    reason = "these macros panic if the pipe is closed: use `tell!`, or `writeln!`"
 )]
 
 pub mod format;
