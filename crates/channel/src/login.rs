@@ -1,11 +1,10 @@
 //! The client's side of SASL.
 
 use std::io;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use env::{Clock, Entropy, Env};
+use env::{Clock, Entropy, Env, Mutex};
 use protocol::{
     Request, SaslAuthenticateRequest, SaslHandshakeRequest, decode_response, encode_request,
 };
@@ -85,10 +84,7 @@ impl Credentials {
     }
 
     fn salted_password(&self, hash: Hash, salt: &Salt) -> Secret {
-        let mut last = self
-            .salted_password
-            .lock()
-            .expect("no holder of this lock panics");
+        let mut last = self.salted_password.lock();
         last.take_if(|(known, _)| known != salt);
         let compute = || (salt.clone(), hash.salted_password(&self.secret, salt));
         last.get_or_insert_with(compute).1.clone()

@@ -1,12 +1,11 @@
 //! The levels of the log, which users can change while a worker runs. A change ends with the process.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use env::{Clock, Env, Wall};
+use env::{Clock, Env, Mutex, Wall};
 use serde::{Deserialize, Serialize};
 
-use crate::run::lock;
 use crate::worker::Shared;
 
 const ROOT: &str = "root";
@@ -56,7 +55,7 @@ impl Loggers {
     }
 
     pub(crate) fn all(&self) -> BTreeMap<String, Entry> {
-        lock(&self.entries).clone()
+        self.entries.lock().clone()
     }
 
     /// Returns the names of the loggers that `name` includes.
@@ -66,7 +65,7 @@ impl Loggers {
         } else {
             name
         };
-        let (mut entries, mut included) = (lock(&self.entries), Vec::new());
+        let (mut entries, mut included) = (self.entries.lock(), Vec::new());
         let modified = Some(now);
         (entries.entry(name.to_owned())).or_insert(Entry { level, modified });
         for (other, entry) in entries.iter_mut() {

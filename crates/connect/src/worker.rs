@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::admin::NewTopic;
@@ -10,7 +10,7 @@ use client::table::{Table, TableError, TableOptions};
 use client::{Client, Producer};
 use connect_data::settings::{Note, suggestion};
 use connect_data::{Converter, Part, Plugin, Plugins, Predicate, Transform};
-use env::{Clock, Either, Env, Spawner, Task, race, watch};
+use env::{Clock, Either, Env, Mutex, Spawner, Task, race, watch};
 use tokio::sync::Notify;
 
 use crate::connectors::{FileSink, FileSource, Generator};

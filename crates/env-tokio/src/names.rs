@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Either, race};
+use env::{Either, Mutex, race};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::net::TcpStream;
@@ -73,7 +73,7 @@ impl Names {
 
     /// Starts a lookup, unless one is under way.
     fn refresh(&self, host: &str, port: u16) -> watch::Receiver<Name> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.len() > NAMES_MAX {
             known.clear();
         }
@@ -156,9 +156,7 @@ mod tests {
         let (server, answers) = mpsc::channel();
         let answers = Mutex::new(answers);
         let names = Names {
-            look_up: Arc::new(move |_, _| {
-                answers.lock().unwrap().recv().map_err(io::Error::other)?
-            }),
+            look_up: Arc::new(move |_, _| answers.lock().recv().map_err(io::Error::other)?),
             known: Mutex::default(),
         };
         (names, server)

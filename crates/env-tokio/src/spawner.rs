@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use env::{Spawner, Task};
+use env::{Mutex, Spawner, Task};
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -47,11 +47,7 @@ impl TokioSpawner {
         let pools = Arc::downgrade(&self.pools);
         async move {
             while let Some(pools) = pools.upgrade() {
-                (pools
-                    .lock()
-                    .expect("no holder of this lock panics")
-                    .values())
-                .for_each(Pool::release_unused);
+                (pools.lock().values()).for_each(Pool::release_unused);
                 drop(pools);
                 tokio::time::sleep(RELEASE).await;
             }
@@ -121,7 +117,7 @@ impl Spawner for TokioSpawner {
             let _entered = handle.enter();
             work()
         };
-        let mut pools = self.pools.lock().expect("no holder of this lock panics");
+        let mut pools = self.pools.lock();
         pools.entry(name).or_insert_with(new).run(work)
     }
 

@@ -20,6 +20,7 @@ pub mod objects;
 pub mod race;
 pub mod seen;
 pub mod spawner;
+mod sync;
 pub mod watch;
 mod with_disk;
 
@@ -34,6 +35,8 @@ pub use objects::ObjectStore;
 pub use race::{Either, Either3, race, race3};
 pub use seen::{BrokerSet, Seen};
 pub use spawner::{Spawner, Task};
+#[doc(hidden)]
+pub use sync::Mutex;
 pub use types::{Mono, Wall};
 pub use with_disk::WithDisk;
 

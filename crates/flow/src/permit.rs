@@ -9,8 +9,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
+use env::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The node counts as one machine for the work that it does for no single client.
@@ -130,7 +131,7 @@ impl FairSemaphore {
     fn machine(self: &Arc<Self>, client: IpAddr) -> Option<Arc<Machine>> {
         let machine_permits = self.machine_permits?;
         let address = machine_of(client);
-        let mut machines = self.machines();
+        let mut machines = self.machines.lock();
         let known = machines.entry(address).or_default();
         known.upgrade().or_else(|| {
             let machine = Arc::new(Machine {
@@ -142,15 +143,11 @@ impl FairSemaphore {
             Some(machine)
         })
     }
-
-    fn machines(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Weak<Machine>>> {
-        self.machines.lock().expect("no holder of this lock panics")
-    }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        let mut machines = self.semaphore.machines();
+        let mut machines = self.semaphore.machines.lock();
         // Another thread can have replaced the entry already.
         if (machines.get(&self.address)).is_some_and(|it| it.strong_count() == 0) {
             machines.remove(&self.address);
@@ -308,7 +305,7 @@ mod tests {
         assert!(semaphore.acquire(client(2), 3).now_or_never().is_none());
         assert!(!semaphore.has_waiters_behind(client(3)));
         drop(held);
-        assert!(semaphore.machines().is_empty());
+        assert!(semaphore.machines.lock().is_empty());
         assert_eq!(semaphore.available(), 6);
     }
 }

@@ -1,6 +1,6 @@
 //! What a server has done since its start.
 
-use std::sync::{Mutex, PoisonError};
+use env::Mutex;
 
 #[derive(Debug, Default)]
 pub struct Counters(Mutex<Counts>);
@@ -19,10 +19,10 @@ pub struct Counts {
 
 impl Counters {
     pub fn read(&self) -> Counts {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut Counts)) {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.0.lock());
     }
 }

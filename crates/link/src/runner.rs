@@ -1,11 +1,11 @@
 //! Starts and ends the tasks of each link, as the metadata change.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use broker::links::{LinkHost, LinkRunner, Preview, Produce};
 use client::any_env::AnyEnv;
-use env::Env;
+use env::{Env, Mutex};
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::links::Subject;
@@ -15,7 +15,7 @@ use types::{ErrorCode, Uuid};
 
 use crate::Sources;
 use crate::copy::Copier;
-use crate::site::{Site, lock};
+use crate::site::Site;
 use crate::steward::Steward;
 
 /// The links of one node. Give it to the node in [`broker::program::Process`].
@@ -35,7 +35,7 @@ struct Stopper(Arc<Runner>);
 
 impl Drop for Stopper {
     fn drop(&mut self) {
-        lock(&self.0.links).clear();
+        self.0.links.lock().clear();
     }
 }
 
@@ -61,7 +61,7 @@ impl Runner {
         // Two stewards can overlap for a moment. The controller and the coordinators refuse late steps.
         let first = image.brokers().find(|it| it.is_active());
         let is_steward = first.is_some_and(|it| it.id == image.node_id());
-        let mut links = lock(&self.links);
+        let mut links = self.links.lock();
         links.retain(|id, _| image.links().get(*id).is_some());
         for link in image.links().all() {
             let site = self.site(host.clone(), link.id);
@@ -116,7 +116,7 @@ impl LinkRunner for Runner {
         if request.subject != Subject::Commits as i8 {
             return Box::pin(crate::check::answer(site, request));
         }
-        let links = lock(&self.links);
+        let links = self.links.lock();
         let copier = links.get(&request.link_id).map(|it| &it.copier);
         let known = Vec::from_iter(request.ranges.iter().map(|it| copier?.recall(it)));
         Box::pin(
@@ -125,7 +125,7 @@ impl LinkRunner for Runner {
     }
 
     fn forward(&self, produce: Produce) {
-        let links = lock(&self.links);
+        let links = self.links.lock();
         match links
             .values()
             .find_map(|it| it.copier.forwarder(produce.partition))
@@ -143,6 +143,6 @@ impl LinkRunner for Runner {
             }
             report
         };
-        lock(&self.links).values().map(report).collect()
+        self.links.lock().values().map(report).collect()
     }
 }

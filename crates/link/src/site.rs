@@ -1,10 +1,10 @@
 //! This node, as the tasks of one link see it.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use broker::links::LinkHost;
 use client::any_env::{AnyEnv, AnyTask};
-use env::{Clock, Env, Spawner, Task};
+use env::{Clock, Env, Mutex, Spawner, Task};
 use metadata::Image;
 use metadata::links::{Link, encode};
 use protocol::ottla_note_link_request::Proposal;
@@ -114,10 +114,6 @@ impl Site {
 
 pub(crate) fn ms_between(earlier: Mono, later: Mono) -> i64 {
     i64::try_from(later.since(earlier).as_millis()).unwrap_or(i64::MAX)
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
 }
 
 /// The first few of some names, for a message.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use admin::connect::target::{BOOTSTRAP_KEY, ClientFile, shown_key};
 use client::ClientOptions;
+use env::Mutex;
 use link::FoundSource;
 
 const DIR_KEY: &str = "ottla.links.dir";
@@ -42,7 +42,7 @@ impl ClientFiles {
                 "{key} in {origin} is ignored: only {BOOTSTRAP_KEY} and security settings count"
             )
         }));
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = self.warned.lock();
         for note in notes.iter().filter(|it| warned.insert((*it).clone())) {
             tracing::warn!(event = "link_warning", "{note}");
         }

@@ -7,15 +7,15 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::ObjectStore;
 use env::objects::{
     ErrorKind, Listed, ObjectError, Page, Refusal, Request, check_key, check_prefix, check_range,
 };
+use env::{Mutex, ObjectStore};
 
 use crate::deletes;
 
@@ -146,7 +146,7 @@ struct DurableFolders(Mutex<BTreeSet<PathBuf>>);
 
 impl DurableFolders {
     fn update<T>(&self, change: impl FnOnce(&mut BTreeSet<PathBuf>) -> T) -> T {
-        change(&mut self.0.lock().expect("no change of the set panics"))
+        change(&mut self.0.lock())
     }
 
     /// Creates a folder that is `depth` levels below the root, and makes its path durable.

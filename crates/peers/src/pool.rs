@@ -2,10 +2,10 @@
 //! never waits behind another request.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use channel::Dialer;
-use env::{Clock, Env};
+use env::{Clock, Env, Mutex};
 use flow::wait::within;
 use futures_util::FutureExt;
 use protocol::Request;
@@ -59,7 +59,7 @@ impl<E: Env> Peers<E> {
         let deadline = self.env.clock().mono().after_ms(self.timeout_ms + wait_ms);
         let response = link.call(request, R::VERSIONS.1, deadline).await;
         *self.counts() += std::mem::take(&mut link.counts);
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         if response.is_err() {
             // The other connections to this node are probably broken, too.
             idle.remove(to);
@@ -72,11 +72,11 @@ impl<E: Env> Peers<E> {
     }
 
     pub fn counts(&self) -> MutexGuard<'_, LinkCounts> {
-        self.counts.lock().expect("no holder of this lock panics")
+        self.counts.lock()
     }
 
     async fn link(&self, to: &Address) -> Result<Link<E>, LinkError> {
-        while let Some(mut link) = self.idle().get_mut(to).and_then(Vec::pop) {
+        while let Some(mut link) = self.idle.lock().get_mut(to).and_then(Vec::pop) {
             // If a login fails on a new link, the request is certainly not sent.
             if link.closed().now_or_never().is_none() && !link.is_login_due() {
                 return Ok(link);
@@ -85,9 +85,5 @@ impl<E: Env> Peers<E> {
         let connecting = Link::connect(&self.env, &self.dialer, &to.0, to.1);
         let link = within(&self.env, self.timeout_ms, connecting).await;
         link.unwrap_or(Err(LinkError::TimedOut))
-    }
-
-    fn idle(&self) -> MutexGuard<'_, BTreeMap<Address, Vec<Link<E>>>> {
-        self.idle.lock().expect("no holder of this lock panics")
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use env::Mutex;
 use futures_util::future::BoxFuture;
 use schema::wire::SchemaId;
 use schema::{DEPTH_MAX, Import, Level, REFERENCES_MAX, Schema};
@@ -198,15 +199,11 @@ impl Registry {
     /// Returns a schema that [`Registry::schema`] has fetched.
     #[must_use]
     pub fn cached(&self, id: SchemaId) -> Option<Schema> {
-        self.cache().get(&id).cloned()
+        self.schemas.lock().get(&id).cloned()
     }
 
     pub(crate) fn remember(&self, id: SchemaId, schema: &Schema) {
-        self.cache().insert(id, schema.clone());
-    }
-
-    fn cache(&self) -> MutexGuard<'_, BTreeMap<SchemaId, Schema>> {
-        self.schemas.lock().unwrap_or_else(PoisonError::into_inner)
+        self.schemas.lock().insert(id, schema.clone());
     }
 
     /// Fetches the references of a definition, and parses it.

@@ -7,11 +7,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use client::Header;
 use client::typed::{Part, Preparation, Serde};
+use env::Mutex;
 use schema::prost::Message;
 use schema::wire::{self, SchemaId};
 use schema::{DataError, Format, Guid, Schema};
@@ -248,7 +249,7 @@ impl Framing {
     ) -> Result<(Schema, Cow<'a, [u8]>), Error> {
         let (id, payload) = wire::split(header(part, headers), bytes).map_err(invalid)?;
         let writer = self.registry.cached(id).ok_or_else(|| {
-            self.failures().get(&id).cloned().unwrap_or_else(|| {
+            self.failures.lock().get(&id).cloned().unwrap_or_else(|| {
                 Error::Invalid(format!(
                     "the schema {id} is not fetched yet; call `TypedTopic::prepare` with the \
                      records before you read them"
@@ -268,7 +269,7 @@ impl Framing {
             let Err(error) = framing.registry.schema(id).await else {
                 return Ok(());
             };
-            let mut failures = framing.failures();
+            let mut failures = framing.failures.lock();
             if failures.len() >= FAILURES_MAX {
                 failures.pop_last();
             }
@@ -285,10 +286,6 @@ impl Framing {
                 },
             })
         }))
-    }
-
-    fn failures(&self) -> MutexGuard<'_, BTreeMap<SchemaId, Error>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,16 +4,15 @@
 //! for each partition waits in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Consumer, ConsumerRecord, Error, LogState, Offset, Start, TopicPartition};
-use env::{Clock, Either, Env, Mono, race};
+use env::{Clock, Either, Env, Mono, Mutex, race};
 use tokio::sync::Notify;
 
 use crate::error::Result;
 use crate::job::Job;
-use crate::lock;
 
 /// A broker has one fetch at a time. A long wait for idle partitions would stall a busy one whose
 /// mailbox is about to be emptied. So while a mailbox is full, every wait is this short.
@@ -90,18 +89,18 @@ impl<E: Env> Fetcher<E> {
             fetched_at: None,
             trouble: None,
         };
-        lock(&self.shared.mailboxes).insert(at, mailbox);
+        self.shared.mailboxes.lock().insert(at, mailbox);
         self.shared.wake_task.notify_one();
     }
 
     pub fn unassign(&mut self, at: &TopicPartition) {
-        lock(&self.shared.mailboxes).remove(at);
+        self.shared.mailboxes.lock().remove(at);
         self.shared.wake_task.notify_one();
     }
 
     /// Empties the mailbox of an assigned partition.
     pub fn take(&self, at: &TopicPartition) -> Fetched {
-        let mut mailboxes = lock(&self.shared.mailboxes);
+        let mut mailboxes = self.shared.mailboxes.lock();
         let mailbox = mailboxes.get_mut(at).expect("the partition is assigned");
         if !mailbox.records.is_empty() {
             self.shared.wake_task.notify_one();
@@ -118,13 +117,13 @@ impl<E: Env> Fetcher<E> {
 
     /// How many readable offsets have not been taken.
     pub fn lag(&self, at: &TopicPartition) -> Option<i64> {
-        let mailboxes = lock(&self.shared.mailboxes);
+        let mailboxes = self.shared.mailboxes.lock();
         let mailbox = mailboxes.get(at)?;
         Some(mailbox.lag()? + mailbox.records.len() as i64)
     }
 
     pub fn trouble(&self) -> Option<String> {
-        let mailboxes = lock(&self.shared.mailboxes);
+        let mailboxes = self.shared.mailboxes.lock();
         let mut all = mailboxes.iter();
         all.find_map(|(at, it)| Some(format!("cannot read {at}: {}", it.trouble.as_ref()?)))
     }
@@ -132,7 +131,7 @@ impl<E: Env> Fetcher<E> {
     /// Returns an error that fetching again would not end.
     pub fn check(&mut self) -> Result<()> {
         Job::finish(&mut self.job)?;
-        let failure = lock(&self.shared.failure).take();
+        let failure = self.shared.failure.lock().take();
         failure.map_or(Ok(()), |error| Err(error.into()))
     }
 }
@@ -170,7 +169,7 @@ impl<E: Env> Fetching<E> {
             match race(changed(), polled).await {
                 Either::First(()) => continue,
                 Either::Second(Ok(records)) => self.deliver(records),
-                Either::Second(Err(error)) => *lock(&shared.failure) = Some(error),
+                Either::Second(Err(error)) => *shared.failure.lock() = Some(error),
             }
             self.wake.notify_one();
         }
@@ -179,7 +178,7 @@ impl<E: Env> Fetching<E> {
     /// Assigns and pauses partitions. Returns whether a mailbox is full, and whether the partition
     /// of an empty one may have lag.
     fn follow_mailboxes(&mut self) -> (bool, bool) {
-        let mailboxes = lock(&self.shared.mailboxes);
+        let mailboxes = self.shared.mailboxes.lock();
         for (at, _) in (self.tokens).extract_if(.., |at, _| !mailboxes.contains_key(at)) {
             self.consumer.unassign(&at);
         }
@@ -208,7 +207,7 @@ impl<E: Env> Fetching<E> {
             let count = rest.take_while(|record| record.at == at).count();
             (by_partition.entry(at).or_default()).extend(records.by_ref().take(count));
         }
-        for (at, mailbox) in lock(&self.shared.mailboxes).iter_mut() {
+        for (at, mailbox) in self.shared.mailboxes.lock().iter_mut() {
             let position = self.consumer.position(at);
             let is_current = self.tokens.get(at) == Some(&mailbox.token);
             let Some((position, _)) = position.filter(|_| is_current) else {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use client::group::streams::EndpointToPartitions;
+use env::Mutex;
 use tokio::sync::Notify;
 use topology::runtime::{State, StoreSpec, TaskId};
 use topology::{Data, Plan, Store, TaskError, WindowStore, Windowed};
 
 use crate::error::QueryError;
-use crate::lock;
 use crate::lookup::Role;
 use crate::metrics::Metrics;
 use crate::topics::Sizes;
@@ -374,7 +374,7 @@ impl Handle {
     }
 
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.shared.status)
+        self.shared.status.lock()
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

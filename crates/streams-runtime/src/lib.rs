@@ -44,10 +44,3 @@ pub use error::{QueryError, StreamsError};
 pub use handle::{Endpoint, Handle, Owner, Queryable};
 pub use metrics::Metrics;
 pub use streams::Streams;
-
-/// A panic of an operator never leaves the data behind these locks half changed.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -1,16 +1,15 @@
 //! Asks the brokers what the topics accept, so that a task can refuse a result before it is sent.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::admin::{ConfigChange, Resource};
 use client::{Client, Cluster, Codec, Error, ErrorCode, Str};
-use env::{Clock, Env, Mono};
+use env::{Clock, Env, Mono, Mutex};
 use topology::Plan;
 use topology::runtime::{Known, TopicFacts, Topics};
 
-use crate::lock;
 use crate::topics::{self, Sizes};
 
 const SETTINGS: [&str; 7] = [
@@ -176,7 +175,7 @@ impl<E: Env> Limits<E> {
 
     /// Replaces what is known. The topics that records have named are looked up again.
     pub fn update(&self, sizes: &Sizes, settings: &Settings) {
-        let table = &mut *lock(&self.table);
+        let table = &mut *self.table.lock();
         table.facts.clear();
         let written = topics::written(&self.plan);
         for (topic, size) in sizes {
@@ -188,11 +187,11 @@ impl<E: Env> Limits<E> {
 
     /// The size of the largest batch that every topic accepts.
     pub fn batch_bytes_max(&self) -> usize {
-        lock(&self.table).batch_bytes_max
+        self.table.lock().batch_bytes_max
     }
 
     pub fn known(&self) -> BTreeMap<Str, TopicFacts> {
-        lock(&self.table).facts.clone()
+        self.table.lock().facts.clone()
     }
 
     fn add(
@@ -247,7 +246,7 @@ impl<E: Env> Limits<E> {
             {
                 Ok(Some(size)) => {
                     let settings = Settings::read(&self.client, &self.plan, names).await?;
-                    self.add(&mut lock(&self.table), &topic, size, &settings, true);
+                    self.add(&mut self.table.lock(), &topic, size, &settings, true);
                     return Ok(());
                 }
                 Ok(None) if config.producer.allow_auto_create && clock.mono() < until => {
@@ -262,7 +261,7 @@ impl<E: Env> Limits<E> {
                 Err(error) => return Err(error),
             }
         };
-        let (now, unusable) = (clock.mono(), &mut lock(&self.table).unusable);
+        let (now, unusable) = (clock.mono(), &mut self.table.lock().unusable);
         unusable.retain(|_, (_, until)| *until > now);
         unusable.insert(topic, (why, now.after(MISSING_TIME)));
         Ok(())
@@ -271,7 +270,7 @@ impl<E: Env> Limits<E> {
 
 impl<E: Env> Topics for Limits<E> {
     fn look_up(&self, topic: &Str) -> Known {
-        let table = lock(&self.table);
+        let table = self.table.lock();
         if let Some(facts) = table.facts.get(topic) {
             return Known::Facts(*facts);
         }
@@ -284,6 +283,6 @@ impl<E: Env> Topics for Limits<E> {
     }
 
     fn strictest(&self) -> TopicFacts {
-        lock(&self.table).strictest
+        self.table.lock().strictest
     }
 }

@@ -6,10 +6,10 @@
 //! The controller leaves a heartbeat in another store only if that has the cluster's records, or if the cluster has none.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use env::Clock;
+use env::{Clock, Mutex};
 use metadata::Image;
 use metadata::custody::Doubt;
 use types::{Mono, Uuid};
@@ -41,7 +41,7 @@ impl fmt::Debug for Identity {
 
 impl Identity {
     fn is_confirmed(&self, within_ms: i64) -> bool {
-        let at = *self.confirmed_at.lock().expect("no holder panics");
+        let at = *self.confirmed_at.lock();
         at.is_some_and(|it| (self.now)() < it.after_ms(within_ms))
     }
 }
@@ -79,8 +79,7 @@ impl Bucket {
     /// # Errors
     /// As for [`Bucket::confirm_early`].
     pub async fn confirm_now(&self) -> Result<(), TierError> {
-        let known =
-            (self.identity.get()).and_then(|it| *it.heartbeat.lock().expect("no holder panics"));
+        let known = (self.identity.get()).and_then(|it| *it.heartbeat.lock());
         // A read costs a tenth of a listing.
         if let Some(key) = known.map(|it| it.to_string()) {
             let is_there = |it: Bytes| (it == key.as_bytes()).then_some(());
@@ -131,9 +130,8 @@ impl Bucket {
             .iter()
             .filter(|it| it.via == space)
             .max_by_key(|it| it.end);
-        *identity.heartbeat.lock().expect("no holder panics") =
-            newest.copied().filter(|_| is_confirmed);
-        *identity.confirmed_at.lock().expect("no holder panics") = is_confirmed.then_some(began);
+        *identity.heartbeat.lock() = newest.copied().filter(|_| is_confirmed);
+        *identity.confirmed_at.lock() = is_confirmed.then_some(began);
         if !is_confirmed {
             // The first heartbeat can be on its way.
             if custody.stored_end.is_some() {

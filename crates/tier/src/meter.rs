@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
-use env::ObjectStore;
 use env::objects::{ErrorKind, ObjectError, Page, Refusal, Request};
+use env::{Mutex, ObjectStore};
 
 /// So many missing or damaged objects are remembered.
 const BROKEN_MAX: usize = 20;
@@ -96,7 +96,7 @@ impl Meter {
     }
 
     fn lock(&self) -> MutexGuard<'_, Readings> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     async fn count<T>(

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use env::Env;
+use env::{Env, Mutex};
 use flow::permit::Permits;
 use flow::wait::pause;
 use metadata::configs::runtime::MAX_CONNECTIONS;
@@ -112,12 +112,12 @@ pub(crate) struct Counted {
 
 impl PerAddress {
     pub fn of(&self, ip: IpAddr) -> usize {
-        let counts = self.0.lock().expect("no holder of this lock panics");
+        let counts = self.0.lock();
         counts.get(&ip).copied().unwrap_or(0)
     }
 
     pub fn count(&self, ip: IpAddr, max: usize) -> Option<Counted> {
-        let mut counts = self.0.lock().expect("no holder of this lock panics");
+        let mut counts = self.0.lock();
         if counts.get(&ip).unwrap_or(&0) >= &max {
             return None;
         }
@@ -131,7 +131,7 @@ impl PerAddress {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut counts = self.counts.0.lock().expect("no holder of this lock panics");
+        let mut counts = self.counts.0.lock();
         if let Some(count) = counts.get_mut(&self.ip) {
             *count -= 1;
             if *count == 0 {

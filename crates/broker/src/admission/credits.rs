@@ -5,10 +5,10 @@
 //! reads no further request. No batch is refused here: after some seconds, it goes on without
 //! credit. See docs/internals/resource-limits.md.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Mutex, race};
 use flow::permit::{FairSemaphore, NO_CLIENT};
 use shard::{Produce, Shards, first_batches, place_among};
 use storage::LogConfig;
@@ -66,7 +66,7 @@ impl Credits {
 
     fn pool(&self, partition: TopicPartition) -> Arc<FairSemaphore> {
         let list = &self.lists[place_among(&partition, LISTS)];
-        let mut pools = list.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = list.lock();
         let known = pools.iter().find(|(id, _)| *id == partition);
         known
             .and_then(|(_, pool)| pool.upgrade())

@@ -1,8 +1,7 @@
 //! Keeps the memory for decompression from one batch to the next.
 
-use std::sync::{Mutex, MutexGuard};
-
 use bytes::Bytes;
+use env::Mutex;
 use records::validate::is_compressed;
 use records::{Decompressor, ProducePolicy, Rejection, Validated};
 
@@ -17,13 +16,9 @@ impl Decompressors {
         if !is_compressed(&bytes) {
             return records::validate(bytes, policy);
         }
-        let mut decompressor = self.lock().pop().unwrap_or_default();
+        let mut decompressor = self.unused.lock().pop().unwrap_or_default();
         let result = records::validate_with(bytes, policy, &mut decompressor);
-        self.lock().push(decompressor);
+        self.unused.lock().push(decompressor);
         result
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Decompressor>> {
-        self.unused.lock().expect("no holder of this lock panics")
     }
 }

@@ -7,10 +7,10 @@
 //! runs. No clock decides this, because a paused machine does not know how long it was away.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use channel::Dialer;
-use env::{Clock, Either, Env, Spawner, race, watch};
+use env::{Clock, Either, Env, Mutex, Spawner, race, watch};
 use flow::wait::{pause, within};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::Image;
@@ -111,7 +111,7 @@ impl<E: Env> Confirmation<E> {
     }
 
     fn turns_of(&self, broker: BrokerId) -> Arc<Semaphore> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         let new = || Arc::new(Semaphore::new(REQUESTS_MAX));
         turns.entry(broker).or_insert_with(new).clone()
     }

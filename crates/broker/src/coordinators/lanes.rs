@@ -4,10 +4,10 @@
 //! others. Further items form the next request, and the caller that has waited longest sends it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use channel::Dialer;
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Mutex, race};
 use flow::reminder::Reminder;
 use metadata::Image;
 use peers::Peers;
@@ -134,23 +134,23 @@ impl<E: Env, R: Batched> Lanes<E, R> {
             },
         );
         let (reply, mut answer) = oneshot::channel();
-        let number = lock(&lane.queue).add((item, reply));
+        let number = lane.queue.lock().add((item, reply));
         loop {
             let turn = match race(&mut answer, lane.turns.acquire()).await {
                 Either::First(result) => return result.ok(),
                 Either::Second(turn) => turn,
             };
             if shared.is_some() {
-                lock(&lane.queue).skip_abandoned();
+                lane.queue.lock().skip_abandoned();
             }
-            let Some(waiting) = lock(&lane.queue).take_for(number) else {
+            let Some(waiting) = lane.queue.lock().take_for(number) else {
                 drop(turn);
                 return answer.await.ok();
             };
             let (items, replies): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
             let results = self.send(cluster, broker, R::of(items)).await;
             if let Err(error) = &results
-                && lock(&lane.warning).rings(cluster.env.clock().mono())
+                && lane.warning.lock().rings(cluster.env.clock().mono())
             {
                 tracing::warn!(event = "transaction_waiting",
                     %broker, api = R::KEY.name(), %error, "clients wait, because requests to a broker fail");
@@ -193,7 +193,7 @@ impl<E: Env, R: Batched> Lanes<E, R> {
             1
         };
         let key = (broker, key);
-        let mut lanes = lock(&self.lanes);
+        let mut lanes = self.lanes.lock();
         if lanes.len() >= LANES_KEPT && !lanes.contains_key(&key) {
             lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
         }
@@ -209,8 +209,4 @@ impl<E: Env, R: Batched> Lanes<E, R> {
         });
         lane.clone()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
 }

@@ -6,10 +6,11 @@
 //! decoy, so a stranger cannot tell it from a name that does not exist.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use channel::Credentials;
+use env::Mutex;
 use metadata::SecurityImage;
 use security::Secret;
 use security::sasl::scram::{Credential, Hash, Salt};
@@ -92,8 +93,7 @@ impl Accounts for ListenerAccounts<'_> {
     }
 
     fn hashed(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
-        let hashed = self.guard.node_accounts.hashed.lock();
-        let mut hashed = hashed.expect("no holder of this lock panics");
+        let mut hashed = self.guard.node_accounts.hashed.lock();
         if hashed.len() >= HASHED_MAX {
             hashed.clear();
         }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard};
 
+use env::Mutex;
 use flow::permit::machine_of;
 use protocol::ApiKey;
 use security::Principal;
@@ -109,7 +109,7 @@ struct Lines {
 
 impl Limit {
     fn admits(&self, sender: &str) -> bool {
-        let mut lines = self.lines();
+        let mut lines = self.0.lock();
         if lines.all >= LINES_MAX || lines.by_sender.get(sender) >= Some(&SENDER_LINES_MAX) {
             lines.left_out += 1;
             return false;
@@ -121,11 +121,7 @@ impl Limit {
 
     /// Returns how many lines were left out.
     fn reset(&self) -> u64 {
-        std::mem::take(&mut *self.lines()).left_out
-    }
-
-    fn lines(&self) -> MutexGuard<'_, Lines> {
-        self.0.lock().expect("no holder of this lock panics")
+        std::mem::take(&mut *self.0.lock()).left_out
     }
 }
 

@@ -8,8 +8,9 @@
 //! name in their settings. Its sessions then outlast a new password, which it gets only with its next start.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use env::Mutex;
 use metadata::SecurityImage;
 use security::sasl::Basis;
 use tokio::sync::oneshot;
@@ -116,7 +117,7 @@ impl Logins {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 }
 

@@ -5,11 +5,11 @@
 
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use env::{Clock, Env};
+use env::{Clock, Env, Mutex};
 use flow::permit::machine_of;
 use metadata::Image;
 use protocol::{ApiKey, Str};
@@ -55,7 +55,7 @@ impl Quotas {
 /// Each method counts something, and returns how many milliseconds to wait.
 impl Quotas {
     pub fn count_failed_logins(&self, now: Mono, address: IpAddr, count: u8) -> i32 {
-        lock(&self.failed_logins).spend(
+        self.failed_logins.lock().spend(
             now,
             machine_of(address),
             count.into(),
@@ -65,7 +65,7 @@ impl Quotas {
     }
 
     pub fn count_token_change(&self, now: Mono, principal: &Principal) -> i32 {
-        lock(&self.token_changes).spend(
+        self.token_changes.lock().spend(
             now,
             principal.clone(),
             1.0,
@@ -76,7 +76,9 @@ impl Quotas {
 
     /// For `max.connection.creation.rate`.
     pub fn count_accepted(&self, now: Mono, rate: Rate, count: u8) -> i32 {
-        lock(&self.accepted).spend(now, (), count.into(), rate, Duration::from_secs(1))
+        self.accepted
+            .lock()
+            .spend(now, (), count.into(), rate, Duration::from_secs(1))
     }
 
     /// A connection that has to wait is refused, so it is not counted.
@@ -107,13 +109,9 @@ impl Quotas {
     }
 
     fn spend_of(&self, now: Mono, quota: Quota, amount: f64) -> i32 {
-        let mut used = lock(&self.used[quota.kind as usize]);
+        let mut used = self.used[quota.kind as usize].lock();
         used.spend(now, quota.sharers, amount, quota.rate, quota.burst)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
 }
 
 /// A quota that applies to a client.

@@ -1,10 +1,10 @@
 //! The node as a [`LinkHost`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use env::{Clock, Env, watch};
+use env::{Clock, Env, Mutex, watch};
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::links::ItemKind;
@@ -55,7 +55,7 @@ impl<E: Env> Links<E> {
 
     pub fn member_waits(&self, group: &Str) {
         let now = self.coordinators.env.clock().mono();
-        self.waiting().insert(group.detached(), now);
+        self.waiting.lock().insert(group.detached(), now);
     }
 
     pub fn forward(&self, produce: Produce) {
@@ -71,7 +71,7 @@ impl<E: Env> Links<E> {
             return OttlaDescribeLinksResponse::default();
         };
         let (image, now) = (self.image(), self.coordinators.env.clock().mono());
-        let (mut links, mut waiting) = (runner.report(), self.waiting());
+        let (mut links, mut waiting) = (runner.report(), self.waiting.lock());
         waiting
             .retain(|group, at| now < at.after_ms(WAITING_MS) && image.links().holds_group(group));
         for link in &mut links {
@@ -88,10 +88,6 @@ impl<E: Env> Links<E> {
             links,
             ..Default::default()
         }
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<Str, Mono>> {
-        self.waiting.lock().expect("no holder of this lock panics")
     }
 
     fn is_me(&self, broker: BrokerId) -> bool {

@@ -4,10 +4,10 @@
 //! make the node remember names.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
-use env::{Clock, Env};
+use env::{Clock, Env, Mutex};
 use metadata::Image;
 use protocol::{FetchResponse, ProduceResponse, Records, ShareFetchResponse};
 use records::BatchHeader;
@@ -190,7 +190,7 @@ impl Counters {
     }
 
     fn lock(&self) -> Option<MutexGuard<'_, Counts>> {
-        Some(self.0.get()?.lock().expect("no holder of this lock panics"))
+        Some(self.0.get()?.lock())
     }
 }
 

@@ -1,9 +1,10 @@
 //! The last metrics that each client has pushed to this node (KIP-714). They are only in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
+use env::Mutex;
 use types::{ErrorCode, Mono, Uuid};
 
 /// Clients choose their ids and their metrics, so their memory needs a limit.
@@ -62,7 +63,7 @@ impl Pushes {
     }
 
     fn current(&self, now: Mono) -> MutexGuard<'_, ByClient> {
-        let mut all = self.0.lock().expect("no holder of this lock panics");
+        let mut all = self.0.lock();
         all.retain(|_, it| now < it.expiry());
         all
     }

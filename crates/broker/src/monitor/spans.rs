@@ -5,9 +5,10 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use env::Mutex;
 use metadata::Image;
 use protocol::{ApiKey, ProduceResponse};
 use types::{ErrorCode, Mono, Uuid};
@@ -140,7 +141,7 @@ impl Recording {
     }
 
     pub fn set_header(&self, to: Responder, client_id: &str) {
-        self.state().span.header = Some(Header {
+        self.0.state.lock().span.header = Some(Header {
             api: to.key,
             version: to.version,
             correlation_id: to.correlation_id,
@@ -150,7 +151,7 @@ impl Recording {
 
     /// The time since this phase began was the wait of a quota.
     pub fn throttled(&self) {
-        let phase = self.state().phase.replace(Phase::Throttle);
+        let phase = self.0.state.lock().phase.replace(Phase::Throttle);
         self.enter(phase);
     }
 
@@ -173,7 +174,7 @@ impl Recording {
         offset: Option<i64>,
         error: ErrorCode,
     ) {
-        let span = &mut self.state().span;
+        let span = &mut self.0.state.lock().span;
         if !error.is_none() {
             span.error.get_or_insert(error.name());
         }
@@ -222,7 +223,7 @@ impl Recording {
     fn answered(&self, outcome: &Outcome) {
         let has_answer = matches!(outcome, Outcome::Frame(_) | Outcome::Held(..));
         self.enter(has_answer.then_some(Phase::Send));
-        let span = &mut self.state().span;
+        let span = &mut self.0.state.lock().span;
         let error = match outcome {
             Outcome::Frame(answer) | Outcome::Held(answer, _) => {
                 span.answer_bytes = Some(answer.iter().map(Bytes::len).sum());
@@ -239,22 +240,16 @@ impl Recording {
 
     /// Ends the phase that is running.
     fn enter(&self, next: Option<Phase>) {
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         if let Some(phase) = std::mem::replace(&mut state.phase, next) {
             state.span.phases.push((phase, self.0.tracer.now()));
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().expect("no holder of this lock panics")
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        let Ok(state) = self.state.get_mut() else {
-            return;
-        };
+        let state = self.state.lock();
         let mut span = state.span.clone();
         if let Some(phase) = state.phase {
             span.phases.push((phase, self.tracer.now()));

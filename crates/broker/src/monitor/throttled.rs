@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::MutexGuard;
 
+use env::Mutex;
 use security::quota::{Entity, Kind, Name};
 use serde::{Deserialize, Serialize};
 use types::Mono;
@@ -69,7 +70,7 @@ impl Throttled {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waits> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 }
 

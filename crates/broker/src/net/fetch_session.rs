@@ -9,8 +9,9 @@
 //! shard has news, and when the metadata change (docs/internals/replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use env::Mutex;
 use protocol::Str;
 use shard::{News, Requester};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -148,15 +149,9 @@ impl Kind {
     pub fn session(&self) -> Option<MutexGuard<'_, Session>> {
         match self {
             Kind::Full(_) => None,
-            Kind::Opened(session) | Kind::Incremental(session) => Some(lock(session)),
+            Kind::Opened(session) | Kind::Incremental(session) => Some(session.lock()),
         }
     }
-}
-
-fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
-    session
-        .lock()
-        .expect("nobody panics with a session in hand")
 }
 
 /// What a partition's answer must be compared by.
@@ -186,7 +181,7 @@ impl Sessions {
     /// The number of partitions of a session, 0 if there is no such session.
     pub fn partitions(&self, id: i32) -> usize {
         let found = self.open.iter().find(|(open, _)| *open == id);
-        found.map_or(0, |(_, session)| lock(session).partitions.len())
+        found.map_or(0, |(_, session)| session.lock().partitions.len())
     }
 
     /// Takes a session out.
@@ -256,7 +251,7 @@ impl Sessions {
             .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         self.open.push((session_id, session.clone()));
         {
-            let mut session = lock(&session);
+            let mut session = session.lock();
             if session.epoch != epoch {
                 return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
             }

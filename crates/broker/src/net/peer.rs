@@ -1,8 +1,9 @@
 //! The state of a connection that outlasts a request.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use env::Mutex;
 use security::sasl::Session;
 use shard::Turns;
 use shard::ledger::Client;

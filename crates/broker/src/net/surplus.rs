@@ -4,7 +4,8 @@
 //! The log names each version of such a client once, not once for each connection.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+
+use env::Mutex;
 
 /// How many clients are remembered. Clients choose their own names, so there could be any number.
 const CLIENTS_MAX: usize = 100;
@@ -16,7 +17,7 @@ pub(crate) struct SurplusReports(Mutex<BTreeSet<String>>);
 impl SurplusReports {
     /// Whether the log should name this client now: once, and only while there is room to remember it.
     pub fn is_due(&self, client: &str) -> bool {
-        let mut reported = self.0.lock().expect("no holder of this lock panics");
+        let mut reported = self.0.lock();
         !reported.contains(client)
             && reported.len() < CLIENTS_MAX
             && reported.insert(client.to_owned())

@@ -4,8 +4,9 @@
 //! the limits that are left. So a new record wakes one fetch, however many wait.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::MutexGuard;
 
+use env::Mutex;
 use flow::memory::Held;
 use protocol::{Records, Str};
 use share::partition::{Acquired, Delivery, Demand, LogRead, Refusal};
@@ -68,7 +69,7 @@ impl Basket {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Option<Content>> {
-        self.content.lock().expect("no holder of this lock panics")
+        self.content.lock()
     }
 
     /// The first offset of `partition` that the fetch can use. `None` if it takes no more.

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use channel::Dialer;
-use env::{Clock, Env, Spawner};
+use env::{Clock, Env, Mutex, Spawner};
 use flow::permit::NO_CLIENT;
 use flow::wait::within;
 use metadata::{Image, TopicImage};
@@ -88,7 +88,7 @@ impl<E: Env> DeadLetterSender<E> {
         let topic = name.and_then(|name| image.topic(&name));
         let destination =
             topic.and_then(|it| Some((it.id, it.partition(index_in(it, key))?.leader)));
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         turns.retain(|_, it| Arc::strong_count(it) > 1);
         let new = || Arc::new(Semaphore::new(WRITES_MAX));
         turns.entry(destination).or_insert_with(new).clone()

@@ -4,9 +4,9 @@
 //! session, and no message reaches a task that has decided to end.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
-use env::{Clock, Env};
+use env::{Clock, Env, Mutex};
 use shard::ledger::{Account, Claim, Client, Kind, Wanted};
 use share::ShareKey;
 use share::session::{Member, Sessions};
@@ -67,7 +67,7 @@ impl Default for Shares {
 
 impl Shares {
     pub fn lock(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().expect("no holder of this lock panics")
+        self.registry.lock()
     }
 }
 

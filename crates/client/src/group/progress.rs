@@ -4,8 +4,9 @@
 //! position.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use env::Mutex;
 use futures_util::future::{FutureExt, Shared};
 use types::{LeaderEpoch, Offset};
 
@@ -52,7 +53,7 @@ struct Ledger {
 impl Progress {
     /// Marks a record as finished. It ignores a record whose partition the member has given up.
     pub fn finish(&self, record: &ConsumerRecord) {
-        if let Some(track) = self.ledger().partitions.get_mut(&record.at) {
+        if let Some(track) = self.ledger.lock().partitions.get_mut(&record.at) {
             track.finish(record.offset);
         }
     }
@@ -70,7 +71,7 @@ impl Progress {
     /// How many returned records of the member's partitions are not finished.
     #[must_use]
     pub fn unfinished(&self) -> u64 {
-        let ledger = self.ledger();
+        let ledger = self.ledger.lock();
         let runs = ledger.partitions.values().flat_map(|it| &it.unfinished);
         runs.map(|(first, run)| run.end.0.abs_diff(first.0)).sum()
     }
@@ -79,7 +80,7 @@ impl Progress {
         let shared = self.ledger.clone();
         let start = || {
             let errand = self.errands.start(move |cluster| {
-                let mut ledger = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut ledger = shared.lock();
                 // The errand is wanted as long as it holds its own result.
                 let own = ledger.queued.take();
                 let (committer, offsets) = (ledger.committer.clone(), ledger.offsets());
@@ -90,7 +91,7 @@ impl Progress {
             });
             errand.shared()
         };
-        self.ledger().queued.get_or_insert_with(start).clone()
+        self.ledger.lock().queued.get_or_insert_with(start).clone()
     }
 
     pub(super) fn new(committer: Committer, errands: Errands) -> Progress {
@@ -107,7 +108,7 @@ impl Progress {
 
     /// Notes records before the application gets them.
     pub(super) fn returned(&self, records: &[ConsumerRecord]) {
-        let mut ledger = self.ledger();
+        let mut ledger = self.ledger.lock();
         for records in records.chunk_by(|one, next| one.at == next.at) {
             let first = &records[0];
             let track = ledger.partitions.entry(first.at.clone());
@@ -124,7 +125,7 @@ impl Progress {
         committer: Committer,
         owned: &[(&TopicPartition, Option<Position>)],
     ) {
-        let mut ledger = self.ledger();
+        let mut ledger = self.ledger.lock();
         let earlier = std::mem::replace(&mut ledger.committer, committer.clone());
         ledger.partitions.retain(|at, _| {
             let Ok(index) = owned.binary_search_by_key(&at, |it| it.0) else {
@@ -144,16 +145,12 @@ impl Progress {
 
     /// Forgets all partitions, because the member is gone.
     pub(super) fn end(&self) {
-        self.ledger().partitions.clear();
+        self.ledger.lock().partitions.clear();
     }
 
     /// The first unfinished record of a partition.
     pub(super) fn first_unfinished(&self, at: &TopicPartition) -> Option<Position> {
-        self.ledger().partitions.get(at)?.first_unfinished()
-    }
-
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock().partitions.get(at)?.first_unfinished()
     }
 }
 

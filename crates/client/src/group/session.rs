@@ -7,9 +7,9 @@
 //! it reports those that are held *and* those that are assigned, and one lock guards both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use env::{Clock, Env, Spawner, Task, race};
+use env::{Clock, Env, Mutex, Spawner, Task, race};
 use protocol::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 use tokio::sync::Notify;
@@ -110,12 +110,6 @@ struct Shared {
     wake_consumer: Notify,
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Dropping it stops the heartbeats.
 pub(super) struct Session {
     shared: Arc<Shared>,
@@ -159,7 +153,7 @@ impl Session {
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state()
+        self.shared.state.lock()
     }
 
     pub fn beat_now(&self) {
@@ -192,7 +186,7 @@ pub(super) struct SessionLink {
 impl SessionLink {
     /// The epoch with which to commit for the partitions that the member held when it made this link, or -1.
     pub fn epoch(&self) -> i32 {
-        let state = self.shared.state();
+        let state = self.shared.state.lock();
         let epoch = state.generation();
         // With a newer epoch, a commit for a partition that was given up would overwrite those of its next owner.
         match state.releases == self.releases || epoch == self.epoch {
@@ -220,10 +214,10 @@ impl Beats {
     async fn run(mut self) {
         let mut tries = 0;
         loop {
-            let idle = self.shared.state().last_poll.age(self.cluster.now());
+            let idle = self.shared.state.lock().last_poll.age(self.cluster.now());
             if idle > self.options.rebalance_timeout {
                 self.end(not_polled(idle));
-                let member_id = self.shared.state().member_id.clone();
+                let member_id = self.shared.state.lock().member_id.clone();
                 // If this fails, the session still times out later.
                 let _ = leave(&mut self.cluster, &self.options, &member_id).await;
                 return;
@@ -239,12 +233,12 @@ impl Beats {
                         .note_coordinator_error(CoordinatorKind::Group, group, &error);
                     tries += 1;
                     super::log_retry(group, &error, tries);
-                    self.shared.state().trouble = Some(error);
+                    self.shared.state.lock().trouble = Some(error);
                     self.cluster.pause_ms(tries - 1)
                 }
                 Err(error) => return self.end(error),
             };
-            if self.shared.state().has_news {
+            if self.shared.state.lock().has_news {
                 self.shared.wake_consumer.notify_one();
             }
             let next = self.cluster.now().after_ms(pause_ms);
@@ -257,7 +251,7 @@ impl Beats {
     }
 
     fn end(&self, error: Error) {
-        self.shared.state().ended = Some(error);
+        self.shared.state.lock().ended = Some(error);
         self.shared.wake_consumer.notify_one();
     }
 
@@ -268,7 +262,7 @@ impl Beats {
             .cluster
             .coordinator(CoordinatorKind::Group, group, Lane::Group, deadline)
             .await?;
-        let interest = self.shared.state().interest.clone();
+        let interest = self.shared.state.lock().interest.clone();
         let mut request = self.request();
         // The response to a request with all fields has the assignment, in case one was lost.
         if told.as_ref() != Some(&interest) {
@@ -291,7 +285,7 @@ impl Beats {
     }
 
     fn request(&self) -> ConsumerGroupHeartbeatRequest {
-        let state = self.shared.state();
+        let state = self.shared.state.lock();
         let held = state.held.iter().map(|(at, id)| (*id, at.partition));
         let mut owned: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
         for (id, partition) in held.chain(state.assigned.iter().copied()) {
@@ -315,7 +309,7 @@ impl Beats {
 
     /// Returns the pause before the next heartbeat.
     fn on_response(&mut self, response: ConsumerGroupHeartbeatResponse) -> i64 {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.trouble = None;
         if let Some(id) = response.member_id.filter(|id| !id.is_empty()) {
             state.member_id = id.detached();

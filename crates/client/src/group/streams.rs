@@ -8,10 +8,10 @@
 //! reports those that are held *and* those that are assigned, and one lock guards both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Env, Spawner, Task, race};
+use env::{Clock, Env, Mutex, Spawner, Task, race};
 use protocol::join_group_request::JoinGroupRequestProtocol;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::streams_group_heartbeat_request::{Endpoint, TaskIds};
@@ -86,12 +86,6 @@ struct Shared {
     wake_application: Notify,
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Sends heartbeats in a task with its own connections. Dropping it stops them.
 pub struct StreamsMember<E: Env> {
     shared: Arc<Shared>,
@@ -135,7 +129,7 @@ impl<E: Env> StreamsMember<E> {
     /// held before, until it calls [`StreamsMember::release_others`].
     #[must_use]
     pub fn take_assignment(&self) -> Option<Tasks> {
-        let state = &mut *self.shared.state();
+        let state = &mut *self.shared.state.lock();
         if !std::mem::take(&mut state.has_news) {
             return None;
         }
@@ -151,7 +145,7 @@ impl<E: Env> StreamsMember<E> {
 
     /// Gives up all tasks but `kept`. Commit their work first.
     pub fn release_others(&self, kept: &Tasks) {
-        let state = &mut *self.shared.state();
+        let state = &mut *self.shared.state.lock();
         let [active, standby, warmup] = &mut state.held;
         let [_, as_standby, as_warmup] = &state.assigned;
         active.retain(|task| kept.active.contains(task));
@@ -169,31 +163,31 @@ impl<E: Env> StreamsMember<E> {
     /// Whether the coordinator has admitted the member.
     #[must_use]
     pub fn has_joined(&self) -> bool {
-        self.shared.state().epoch > 0
+        self.shared.state.lock().epoch > 0
     }
 
     /// What keeps the group from running, in the coordinator's words.
     #[must_use]
     pub fn statuses(&self) -> Vec<Status> {
-        self.shared.state().statuses.clone()
+        self.shared.state.lock().statuses.clone()
     }
 
     /// The input partitions of each member that has an endpoint.
     #[must_use]
     pub fn endpoints(&self) -> Arc<[EndpointToPartitions]> {
-        self.shared.state().endpoints.clone()
+        self.shared.state.lock().endpoints.clone()
     }
 
     /// The error of the last heartbeat, if it is temporary.
     #[must_use]
     pub fn trouble(&self) -> Option<Error> {
-        self.shared.state().trouble.clone()
+        self.shared.state.lock().trouble.clone()
     }
 
     /// Why the membership has ended. Other members may already have the tasks.
     #[must_use]
     pub fn ended(&self) -> Option<Error> {
-        self.shared.state().ended.clone()
+        self.shared.state.lock().ended.clone()
     }
 
     /// Leaves the group.
@@ -275,7 +269,7 @@ impl Committer {
     /// For [`crate::Transaction::send_offsets`], with the offsets of tasks that the member holds.
     #[must_use]
     pub fn metadata(&self) -> GroupMetadata {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let is_member = state.epoch > 0 && state.ended.is_none();
         GroupMetadata {
             group: self.0.options.group_id.clone(),
@@ -312,11 +306,11 @@ impl<E: Env> Heartbeats<E> {
                     (self.cluster).note_coordinator_error(CoordinatorKind::Group, group, &error);
                     tries += 1;
                     super::log_retry(group, &error, tries);
-                    self.shared.state().trouble = Some(error);
+                    self.shared.state.lock().trouble = Some(error);
                     self.cluster.pause_ms(tries - 1)
                 }
                 Err(error) => {
-                    self.shared.state().ended = Some(error);
+                    self.shared.state.lock().ended = Some(error);
                     return self.shared.wake_application.notify_one();
                 }
             };
@@ -395,7 +389,7 @@ impl<E: Env> Heartbeats<E> {
     }
 
     fn request(&self) -> StreamsGroupHeartbeatRequest {
-        let (options, state) = (&self.shared.options, self.shared.state());
+        let (options, state) = (&self.shared.options, self.shared.state.lock());
         let [active_tasks, standby_tasks, warmup_tasks] =
             [0, 1, 2].map(|role| Some(task_ids(state.held[role].union(&state.assigned[role]))));
         let mut request = StreamsGroupHeartbeatRequest {
@@ -424,7 +418,7 @@ impl<E: Env> Heartbeats<E> {
         response: StreamsGroupHeartbeatResponse,
         assigned: Option<Roles>,
     ) -> i64 {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.trouble = None;
         state.epoch = response.member_epoch;
         if let Some(statuses) = response.status {

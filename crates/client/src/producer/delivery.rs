@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 
+use env::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use types::{Offset, TimestampMs};
 
@@ -128,7 +129,7 @@ impl Receipt {
         if let Some(fate) = self.fate.get() {
             return Poll::Ready(fate);
         }
-        let mut wakers = self.wakers();
+        let mut wakers = self.wakers.lock();
         // The fate is set before the wakers are taken.
         if let Some(fate) = self.fate.get() {
             return Poll::Ready(fate);
@@ -141,10 +142,6 @@ impl Receipt {
             }
         }
         Poll::Pending
-    }
-
-    fn wakers(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -201,7 +198,7 @@ impl Waiters {
 impl Drop for Waiters {
     fn drop(&mut self) {
         (self.receipt.fate).get_or_init(|| Fate::Failed(abandoned(), BTreeMap::new()));
-        let wakers = std::mem::take(&mut *self.receipt.wakers());
+        let wakers = std::mem::take(&mut *self.receipt.wakers.lock());
         wakers.into_iter().for_each(Waker::wake);
     }
 }

@@ -3,10 +3,10 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Mutex, race};
 
 use crate::{Access, Error, Result, Settings, Trouble};
 
@@ -125,23 +125,23 @@ impl<E: Env> Context<E> {
 
     /// Reports how far a source is behind the other system. The status shows it as `lag_ms`.
     pub fn report_lag(&self, lag: Duration) {
-        self.lock().lag = Some(lag);
+        self.report.lock().lag = Some(lag);
     }
 
     /// Reports a number for the status and the metrics. `name` is like `retained_bytes`.
     pub fn report(&self, name: &'static str, value: i64) {
-        self.lock().gauges.insert(name, value);
+        self.report.lock().gauges.insert(name, value);
     }
 
     /// Reports a failure that the task retries by itself. The status shows it as the last error.
     pub fn report_problem(&self, problem: impl Display) {
-        self.lock().problem = Some(problem.to_string());
+        self.report.lock().problem = Some(problem.to_string());
     }
 
     /// Shows `trouble` in the status, the console and the metrics until [`Context::resolve`] gets the same
     /// `key`, or the task is opened again. It replaces the trouble with that key, and is logged if it differs.
     pub fn raise(&self, key: impl Into<String>, trouble: Trouble) {
-        let mut report = self.lock();
+        let mut report = self.report.lock();
         let earlier = report.troubles.insert(key.into(), trouble.clone());
         if earlier.as_ref() != Some(&trouble) && report.unlogged.len() < 20 * TROUBLES_MAX {
             report.unlogged.push(trouble);
@@ -150,7 +150,7 @@ impl<E: Env> Context<E> {
 
     /// Ends the trouble with this key, if there is one.
     pub fn resolve(&self, key: &str) {
-        self.lock().troubles.remove(key);
+        self.report.lock().troubles.remove(key);
     }
 
     /// Awaits `work`. If it takes longer than `patience`, the status shows `trouble` until it ends.
@@ -178,11 +178,7 @@ impl<E: Env> Context<E> {
 
     /// What the task has reported.
     pub fn reported(&self) -> Report {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Report> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+        self.report.lock().clone()
     }
 }
 

@@ -6,7 +6,6 @@ use env::Env;
 use text::prometheus::{Labels, Text};
 
 use super::{Body, Response};
-use crate::run::lock;
 use crate::worker::Shared;
 
 /// The description and the series of each metric.
@@ -15,7 +14,7 @@ struct Families(BTreeMap<String, (&'static str, Vec<(Labels, f64)>)>);
 
 pub(super) fn all<E: Env>(shared: &Shared<E>) -> Response {
     let mut families = Families::default();
-    let local = lock(&shared.local).clone();
+    let local = shared.local.lock().clone();
     let (connectors, tasks) = shared.configs.read(|it| {
         let tasks = it.connectors.values().map(|it| it.tasks().len());
         (it.connectors.len(), tasks.sum::<usize>())

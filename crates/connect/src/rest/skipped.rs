@@ -3,14 +3,14 @@
 use env::Env;
 
 use super::{Handled, Response, find, not_found};
-use crate::run::{lock, notes};
+use crate::run::notes;
 use crate::store::Subject;
 use crate::worker::Shared;
 
 pub(super) async fn clear<E: Env>(shared: &Shared<E>, name: &str) -> Handled {
     find(shared, name).await?.ok_or_else(|| not_found(name))?;
     store(shared, name, Vec::new()).await?;
-    for progress in lock(&shared.local).values() {
+    for progress in shared.local.lock().values() {
         shared.statuses.read(|it| progress.follow(&it.notes));
     }
     Ok(Response::empty(204))

@@ -7,7 +7,7 @@ use futures_util::future::join;
 
 use super::connectors::modify;
 use super::{Handled, Query, Response, VERSION, find};
-use crate::run::{lock, publisher};
+use crate::run::publisher;
 use crate::store::{State, Status, StatusKey, Stored, TaskId};
 use crate::worker::Shared;
 use crate::{Json, json};
@@ -68,7 +68,9 @@ pub(super) fn describe<E: Env>(
 
 fn status<E: Env>(shared: &Shared<E>, name: &str, stored: &Stored, task: usize) -> Status {
     let id = TaskId::new(name, task);
-    let local = lock(&shared.local)
+    let local = shared
+        .local
+        .lock()
         .get(&id)
         .map(|it| it.status(shared.env.clock()));
     let status = local.or_else(|| shared.statuses.read(|it| it.tasks.get(&id).cloned()));

@@ -16,11 +16,11 @@ pub(crate) mod source;
 mod supervisor;
 mod topics;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use client::table::TableError;
 use client::{ErrorCode, TransactionError};
-use env::{Env, race, watch};
+use env::{Env, Mutex, race, watch};
 use futures_util::future::join;
 
 use crate::Error;
@@ -55,11 +55,6 @@ pub(crate) async fn until_stopped<E: Env>(shared: Arc<Shared<E>>, stop: watch::R
         placement::run(&shared, slots_sender, Stop(is_leaving)),
     )
     .await;
-}
-
-/// The guarded values stay consistent if a connector panics, because it never runs under a lock.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An error of the brokers, as the error of a task.

@@ -1,13 +1,12 @@
 //! What a task on this worker has done, for its status and the metrics.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Env, Mono, Wall};
+use env::{Clock, Env, Mono, Mutex, Wall};
 use tokio::sync::Notify;
 
-use super::lock;
 use super::notes::skipped_troubles;
 use crate::api::context::TROUBLES_MAX;
 use crate::plan::secrets::Redactor;
@@ -72,29 +71,29 @@ impl Progress {
 
     /// Follows the reports of a new run of the task.
     pub fn attach(&self, report: Arc<Mutex<Report>>, redactor: Redactor) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         (inner.report, inner.redactor) = (report, redactor);
     }
 
     pub fn state(&self) -> State {
-        lock(&self.inner).status.state
+        self.inner.lock().status.state
     }
 
     pub fn set_state(&self, state: State) {
-        if std::mem::replace(&mut lock(&self.inner).status.state, state) != state {
+        if std::mem::replace(&mut self.inner.lock().status.state, state) != state {
             self.changed.notify_one();
         }
     }
 
     pub fn opened(&self, now: Mono) {
-        lock(&self.inner).opened_at.get_or_insert(now);
+        self.inner.lock().opened_at.get_or_insert(now);
         if self.state() != State::Failed {
             self.set_state(State::Running);
         }
     }
 
     pub fn advance(&self, counts: Counts, topics: impl IntoIterator<Item = Str>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.counts.records += counts.records;
         inner.counts.bad_records += counts.bad_records;
         inner.topics.extend(topics);
@@ -105,14 +104,14 @@ impl Progress {
     }
 
     pub fn set_lag(&self, lag: Option<i64>) {
-        lock(&self.inner).status.lag = lag;
+        self.inner.lock().status.lag = lag;
     }
 
     /// Notes the end of a run, and returns its error without secrets.
     pub fn fail(&self, error: &Error, now: Wall) -> Error {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let report = inner.report.clone();
-        let mut report = lock(&report);
+        let mut report = report.lock();
         report.problem = None;
         inner.keep_losses(std::mem::take(&mut report.troubles).into_values());
         drop(report);
@@ -129,7 +128,7 @@ impl Progress {
 
     /// Takes over the lasting troubles from the status that the task's previous worker has stored.
     pub fn inherit(&self, stored: Option<&Status>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         if !std::mem::replace(&mut inner.has_inherited, true)
             && let Some(stored) = stored.filter(|it| it.task_version == inner.status.task_version)
         {
@@ -138,7 +137,7 @@ impl Progress {
     }
 
     pub fn follow(&self, notes: &Notes) {
-        lock(&self.inner).skipped = skipped_troubles(notes, &self.id, self.task_count);
+        self.inner.lock().skipped = skipped_troubles(notes, &self.id, self.task_count);
     }
 
     pub fn records(&self) -> u64 {
@@ -146,17 +145,17 @@ impl Progress {
     }
 
     pub fn counts(&self) -> Counts {
-        lock(&self.inner).counts
+        self.inner.lock().counts
     }
 
     pub fn take_topics(&self) -> BTreeSet<Str> {
-        std::mem::take(&mut lock(&self.inner).topics)
+        std::mem::take(&mut self.inner.lock().topics)
     }
 
     pub fn status(&self, clock: &impl Clock) -> Status {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let report = inner.report.clone();
-        let mut report = lock(&report);
+        let mut report = report.lock();
         if let Some(problem) = report.problem.take() {
             inner.note_error(&problem, clock.wall());
         }

@@ -9,7 +9,6 @@ use client::ProducerRecord;
 use env::{Env, race, watch};
 use serde::Serialize;
 
-use super::lock;
 use super::placement::Slots;
 use crate::store::{Status, StatusKey, TaskId, encode};
 use crate::worker::Shared;
@@ -71,7 +70,7 @@ pub(super) async fn send<E: Env, K: Serialize + Sync, V: Serialize + Sync>(
 }
 
 fn news<E: Env>(shared: &Shared<E>) -> Vec<(StatusKey, Option<Status>)> {
-    let local = lock(&shared.local).clone();
+    let local = shared.local.lock().clone();
     let mut changes = Vec::new();
     shared.statuses.read(|stored| {
         for (id, progress) in local {

@@ -12,17 +12,16 @@
 
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::Mutex;
 
 use client::{Client, Codec, ErrorCode, ProducerRecord, TransactionError, TransactionalProducer};
-use env::{Clock, Either, Env, Spawner, race};
+use env::{Clock, Either, Env, Mutex, Spawner, race};
 use tokio::sync::mpsc;
 
 use super::dead_letters::{self, DeadLetters, Original};
 use super::progress::Counts;
 use super::supervisor::Assigned;
 use super::topics::Topics;
-use super::{lock, of_client, of_table, of_transaction, shared_topics};
+use super::{of_client, of_table, of_transaction, shared_topics};
 use crate::kind::{AnySource, SourceKind};
 use crate::pipeline::{Failure, Pipeline};
 use crate::plain::Plain;
@@ -185,7 +184,7 @@ async fn poll<E: Env>(
 }
 
 async fn tell<E: Env>(source: &mut dyn AnySource<E>, committed: &Mutex<Offsets>) -> Result<()> {
-    let offsets = std::mem::take(&mut *lock(committed));
+    let offsets = std::mem::take(&mut *committed.lock());
     match offsets.is_empty() {
         true => Ok(()),
         false => source.on_committed(&offsets).await,
@@ -222,7 +221,7 @@ async fn commit<E: Env>(
         }
         let ended = transaction.commit().await;
         ended.map_err(|it| explain(it, &all.topics))?;
-        lock(committed).merge(all.offsets);
+        committed.lock().merge(all.offsets);
         task.progress.advance(all.counts, all.topics);
     }
     Ok(())

@@ -12,7 +12,7 @@ use types::backoff_ms;
 
 use super::placement::Slots;
 use super::progress::Progress;
-use super::{Stop, lock, sink, source};
+use super::{Stop, sink, source};
 use crate::kind::Role;
 use crate::plan::claims;
 use crate::store::{State, Stored, Target, TaskId};
@@ -85,7 +85,7 @@ fn reconcile<E: Env>(
     handles: &mut BTreeMap<TaskId, Handle>,
     wanted: BTreeMap<TaskId, Arc<Stored>>,
 ) {
-    let mut local = lock(&shared.local);
+    let mut local = shared.local.lock();
     handles.retain(|id, handle| {
         let version = wanted.get(id).map(|it| it.task_version(id.task));
         if handle.version.is_some() && handle.version != version {

@@ -3,11 +3,11 @@
 //! New memory costs a page fault and the zeroing of a page for each 4 KiB. That is more than copying the data from the page
 //! cache. So returned blocks are kept by size class, up to a limit, until nobody has needed them for a while.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use env::{AlignedBuf, DiskBuffer};
+use env::{AlignedBuf, DiskBuffer, Mutex};
 
 use super::huge_pages::{HugePages, Slot};
 
@@ -106,7 +106,7 @@ impl Buffers {
 
     fn lend(self: &Arc<Self>, len: usize) -> Loan {
         let class = class_for(len);
-        let kept = class.and_then(|class| self.lock(class).take());
+        let kept = class.and_then(|class| self.classes[class].lock().take());
         if let Some(block) = &kept {
             self.kept_bytes.fetch_sub(block.len(), Ordering::Relaxed);
         }
@@ -127,7 +127,7 @@ impl Buffers {
         if kept > self.kept_bytes_max {
             self.kept_bytes.fetch_sub(block.len(), Ordering::Relaxed);
         } else {
-            self.lock(class).blocks.push(block);
+            self.classes[class].lock().blocks.push(block);
         }
     }
 
@@ -136,7 +136,7 @@ impl Buffers {
         self.huge_reads.release_unused();
         self.huge_writes.release_unused();
         for class in 0..CLASSES {
-            let mut kept = self.lock(class);
+            let mut kept = self.classes[class].lock();
             let unused = kept.unused;
             let freed: Vec<AlignedBuf> = kept.blocks.drain(..unused).collect();
             kept.unused = kept.blocks.len();
@@ -144,12 +144,6 @@ impl Buffers {
             let bytes = freed.iter().map(AlignedBuf::len).sum();
             self.kept_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
-    }
-
-    fn lock(&self, class: usize) -> std::sync::MutexGuard<'_, Kept> {
-        self.classes[class]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

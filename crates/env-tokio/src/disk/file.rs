@@ -4,11 +4,11 @@ use std::future::Future;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use bytes::Bytes;
-use env::{Allocation, File, IoClass, OpenMode, SyncKind};
+use env::{Allocation, File, IoClass, Mutex, OpenMode, SyncKind};
 use flow::device::{IoSchedule, STEP_UNIT_BYTES};
 use rustix::io::Errno;
 
@@ -89,7 +89,7 @@ impl OpenFile {
     }
 
     pub(super) fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiters.lock()
     }
 
     pub(super) fn kill(&self) {

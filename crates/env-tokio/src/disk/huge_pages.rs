@@ -8,9 +8,9 @@
 
 use std::ops::Range;
 use std::ptr::NonNull;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
-use env::OpenMode;
+use env::{Mutex, OpenMode};
 
 use crate::os;
 
@@ -80,7 +80,7 @@ impl HugePages {
             .region
             .get_or_init(|| Region::map(self.bytes))
             .clone()?;
-        let bytes = (region.lock()).take(len.next_multiple_of(OpenMode::ALIGNMENT))?;
+        let bytes = (region.state.lock()).take(len.next_multiple_of(OpenMode::ALIGNMENT))?;
         Some(Slot { region, bytes })
     }
 
@@ -117,7 +117,7 @@ impl Region {
     }
 
     fn release_if_unused(&self, page: usize) {
-        let (mut state, start) = (self.lock(), page * HUGE_PAGE);
+        let (mut state, start) = (self.state.lock(), page * HUGE_PAGE);
         let age_max = if page < FIRST_PAGES { AGE_MAX } else { 1 };
         state.pages[page] = match state.pages[page] {
             Page::Present { age } if age < age_max => Page::Present { age: age + 1 },
@@ -128,10 +128,6 @@ impl Region {
             }
             unchanged => unchanged,
         };
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -196,7 +192,7 @@ impl AsMut<[u8]> for Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.region.lock().give_back(self.bytes.clone());
+        self.region.state.lock().give_back(self.bytes.clone());
     }
 }
 

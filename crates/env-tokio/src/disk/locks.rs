@@ -7,8 +7,9 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use env::Mutex;
 use rustix::fs::{FlockOperation, Mode, OFlags};
 
 const LOCK_FILE: &str = ".lock";
@@ -36,7 +37,7 @@ impl Locks {
             Mode::from_raw_mode(0o640),
         )?;
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        self.held().push(Arc::new(DirLock {
+        self.0.lock().push(Arc::new(DirLock {
             dir: dir.to_owned(),
             file: RwLock::new(Some(file)),
         }));
@@ -44,19 +45,15 @@ impl Locks {
     }
 
     pub(super) fn tenure_of(&self, path: &Path) -> Tenure {
-        let held = self.held();
+        let held = self.0.lock();
         let above = held.iter().filter(|lock| path.starts_with(&lock.dir));
         Tenure(above.max_by_key(|lock| lock.dir.as_os_str().len()).cloned())
     }
 
     /// Removes the locks of the chosen directories. The caller must release them.
     pub(super) fn take(&self, is_chosen: impl Fn(&Path) -> bool) -> Vec<Arc<DirLock>> {
-        let mut held = self.held();
+        let mut held = self.0.lock();
         held.extract_if(.., |lock| is_chosen(&lock.dir)).collect()
-    }
-
-    fn held(&self) -> MutexGuard<'_, Vec<Arc<DirLock>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -22,11 +22,11 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use env::{Disk, DiskBuffer, DiskEntry, EntryKind, OpenMode, OpenOptions};
+use env::{Disk, DiskBuffer, DiskEntry, EntryKind, Mutex, OpenMode, OpenOptions};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
@@ -213,7 +213,7 @@ impl Shared {
             pools.space.release_unused();
         }
         // Its holder can wait for a disk.
-        if let Ok(volumes) = self.volumes.try_lock() {
+        if let Some(volumes) = self.volumes.try_lock() {
             volumes.values().for_each(|it| it.release_unused_threads());
         }
     }
@@ -272,7 +272,7 @@ impl Shared {
     }
 
     fn volume(&self, device: u64, path: &Path) -> io::Result<Arc<Volume>> {
-        let mut volumes = self.volumes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut volumes = self.volumes.lock();
         if let Some(volume) = volumes.get(&device) {
             return Ok(Arc::clone(volume));
         }

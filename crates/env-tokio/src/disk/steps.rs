@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Condvar;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use env::{IoClass, SyncKind};
+use env::{IoClass, Mutex, SyncKind};
 use flow::device::IoSchedule;
 use types::Mono;
 
@@ -35,18 +35,20 @@ impl Steps {
     }
 
     pub(super) fn note_sync(&self, class: IoClass, kind: SyncKind, took: Duration) {
-        self.lock().note_sync(class, kind, took, self.now());
+        self.schedule
+            .lock()
+            .note_sync(class, kind, took, self.now());
     }
 
     /// Waits until the next step of an operation with `bytes` left may start, and calls `work` with its size.
     pub(super) fn run<T>(&self, class: IoClass, bytes: usize, work: impl FnOnce(usize) -> T) -> T {
-        let mut schedule = self.lock();
+        let mut schedule = self.schedule.lock();
         schedule.note_written(self.written.swap(0, Ordering::Relaxed));
         let step = schedule.request(class, bytes, self.now());
         self.changed.notify_all();
         drop((self.changed).wait_while(schedule, |it| !it.may_start(&step)));
         let result = work(step.bytes);
-        self.lock().finish(&step);
+        self.schedule.lock().finish(&step);
         self.changed.notify_all();
         result
     }
@@ -74,17 +76,16 @@ impl Steps {
     pub(super) fn run_and_pause<T>(&self, work: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let result = work();
-        let pause = self.lock().pause_after(began.elapsed(), self.now());
+        let pause = self
+            .schedule
+            .lock()
+            .pause_after(began.elapsed(), self.now());
         std::thread::sleep(pause);
         result
     }
 
     fn now(&self) -> Mono {
         Mono(0).after(self.start.elapsed())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, IoSchedule> {
-        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

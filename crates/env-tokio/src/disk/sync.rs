@@ -24,10 +24,10 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
-use env::{IoClass, SyncKind};
+use env::{IoClass, Mutex, SyncKind};
 use flow::device::SyncQueue;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -75,7 +75,7 @@ struct SyncFs {
 impl SyncFs {
     /// `None` if another call runs, or if the result could not be trusted.
     fn begin(&self) -> Option<(&SyncFs, MutexGuard<'_, ()>)> {
-        let turn = self.turn.try_lock().ok()?;
+        let turn = self.turn.try_lock()?;
         self.trusted.load(Ordering::Acquire).then_some((self, turn))
     }
 }
@@ -168,19 +168,15 @@ impl Volume {
         if kind == SyncKind::Urgent {
             self.urgent.push(Box::new(move || volume.serve_one(&file)));
         } else {
-            self.lock().push(class, file);
+            self.waiting.lock().push(class, file);
             self.pool.push(Box::new(move || volume.serve()));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SyncQueue<Arc<OpenFile>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Serves one file, or all of them at once. There is one call per queued file, so after a `syncfs`
     /// the other calls find nothing to do.
     fn serve(self: &Arc<Self>) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let syncfs = (self.syncfs.as_ref()).filter(|it| waiting.files() >= it.files_min);
         if let Some((syncfs, _turn)) = syncfs.and_then(SyncFs::begin) {
             let files = waiting.take_all();

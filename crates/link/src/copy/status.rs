@@ -1,17 +1,17 @@
 //! How far a copy is, and who writes to its source.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use broker::links::CopyState;
-use env::watch;
+use env::{Mutex, watch};
 use metadata::links::{Linked, Phase, SourceEpoch};
 use protocol::ottla_describe_links_response::{OpenTransaction, PartitionReport};
 use records::BatchHeader;
 use types::{LeaderEpoch, Mono, NextOffset, ProducerId, Sequence, TopicPartition};
 
 use super::commits::Commits;
-use crate::site::{Site, lock, ms_between};
+use crate::site::{Site, ms_between};
 
 /// A problem is shown when it has lasted so long. A change of the leader takes less.
 const PASSING_MS: i64 = 1_500;
@@ -69,7 +69,7 @@ impl Status {
     }
 
     pub fn commits(&self) -> MutexGuard<'_, Commits> {
-        lock(&self.commits)
+        self.commits.lock()
     }
 
     pub fn committed(&self) -> Latest {
@@ -91,14 +91,14 @@ impl Status {
     pub fn commit(&self, committed: Committed) {
         let end = committed.state.log_end;
         self.committed.0.send_replace(Some(Arc::new(committed)));
-        lock(&self.inner).reach(end);
+        self.inner.lock().reach(end);
     }
 
     /// The source had this high watermark at that time, and agrees with the copy.
     pub fn heard(&self, high_watermark: NextOffset, at: Mono) {
         let (end, mut inner) = (
             self.committed().map(|it| it.state.log_end),
-            lock(&self.inner),
+            self.inner.lock(),
         );
         inner.source_end = Some(high_watermark);
         inner.goals.truncate(1);
@@ -110,28 +110,29 @@ impl Status {
 
     /// The copy has fetched, and has appended what it got.
     pub fn clear_problem(&self) {
-        lock(&self.inner).problem = None;
+        self.inner.lock().problem = None;
     }
 
     /// Returns whether the copy had a problem already.
     pub fn set_problem(&self, why: String) -> bool {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let since = inner.problem.as_ref().map(|(_, since)| *since);
         inner.problem = Some((why, since.unwrap_or(self.site.now())));
         since.is_some()
     }
 
     pub fn set_refusal(&self, why: Option<String>) {
-        lock(&self.inner).refusal = why.map(|it| (it, self.site.now()));
+        self.inner.lock().refusal = why.map(|it| (it, self.site.now()));
     }
 
     pub fn source_end(&self) -> Option<NextOffset> {
-        lock(&self.inner).source_end
+        self.inner.lock().source_end
     }
 
     /// How long ago the source had no more than the copy has. `None` if this leader has not caught up yet.
     pub fn behind_ms(&self) -> Option<i64> {
-        lock(&self.inner)
+        self.inner
+            .lock()
             .current_at
             .map(|it| self.site.ms_since(it))
     }
@@ -142,14 +143,14 @@ impl Status {
 
     /// This batch is being forwarded.
     pub fn expect(&self, header: &BatchHeader) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let (count, at) = inner.expected.entry(signature(header)).or_default();
         (*count, *at) = (*count + 1, self.site.now());
     }
 
     /// These batches have come from the source.
     pub fn arrived<'a>(&self, headers: impl Iterator<Item = &'a BatchHeader>) {
-        let (is_current, now, mut inner) = (self.is_current(), self.site.now(), lock(&self.inner));
+        let (is_current, now, mut inner) = (self.is_current(), self.site.now(), self.inner.lock());
         for header in headers.filter(|it| !it.attributes.is_control()) {
             let signature = signature(header);
             match inner.expected.get_mut(&signature) {
@@ -189,7 +190,7 @@ impl Status {
             let mut commits = self.commits();
             (commits.first_after(it), commits.last())
         });
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let is_recent = |at: Mono| now < at.after_ms(MEMORY_MS);
         inner.expected.retain(|_, (_, at)| is_recent(*at));
         let problem = inner

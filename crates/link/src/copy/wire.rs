@@ -3,18 +3,18 @@
 //! A lane is a task with one connection. It joins the requests of many copies into one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use client::{ClientOptions, Error, Metadata, Topics};
-use env::race;
+use env::{Mutex, race};
 use flow::rate::Throttle;
 use futures_util::future::BoxFuture;
 use protocol::Str;
 use tokio::sync::{Notify, mpsc};
 use types::{ErrorCode, LeaderEpoch, Mono, Uuid};
 
-use crate::site::{Owned, Site, lock};
+use crate::site::{Owned, Site};
 use crate::source::{Connection, Source};
 
 /// The pauses between two requests for metadata.
@@ -102,18 +102,18 @@ impl Wire {
     }
 
     pub fn problem(&self) -> Option<String> {
-        lock(&self.known).problem.clone()
+        self.known.lock().problem.clone()
     }
 
     /// The source has asked the link to pause for so long, because of a quota.
     pub fn heard_throttle(&self, ms: i32) {
         if ms > 0 {
-            lock(&self.known).throttled_at = Some(self.site.now());
+            self.known.lock().throttled_at = Some(self.site.now());
         }
     }
 
     pub fn is_throttled(&self) -> bool {
-        (lock(&self.known).throttled_at).is_some_and(|it| self.site.ms_since(it) < 60_000)
+        (self.known.lock().throttled_at).is_some_and(|it| self.site.ms_since(it) < 60_000)
     }
 
     /// A leader may have changed.
@@ -122,7 +122,7 @@ impl Wire {
     }
 
     pub fn route(&self, at: &client::TopicPartition, topic_id: Uuid) -> Result<Route, String> {
-        let known = lock(&self.known);
+        let known = self.known.lock();
         let found = match &known.cluster {
             Some((_, metadata)) => leader(metadata, at, topic_id),
             None => Err("the link has not reached its source yet".to_owned()),
@@ -149,7 +149,7 @@ impl Wire {
             let mut pause_ms = REFRESH_MS_MIN;
             if !names.is_empty() {
                 let opened = source.open(site, &link, Topics::Named(&names)).await;
-                let mut known = lock(&self.known);
+                let mut known = self.known.lock();
                 match opened.map(client::Admin::cluster) {
                     Ok(it) => {
                         (known.cluster, known.problem) =
@@ -212,7 +212,7 @@ impl<Q> Lanes<Q> {
     }
 
     pub fn send(&self, broker: i32, request: Q) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let (queue, _) = open.entry(broker).or_insert_with(|| {
             let (queue, inbox) = mpsc::unbounded_channel();
             let line = Line {
@@ -245,7 +245,10 @@ impl Line {
         if let Some(open) = self.connection.as_ref().filter(|it| !it.is_closed()) {
             return Ok(open.clone());
         }
-        let found = lock(&self.wire.known)
+        let found = self
+            .wire
+            .known
+            .lock()
             .cluster
             .as_ref()
             .and_then(|(options, metadata)| {

@@ -5,7 +5,6 @@ use protocol::Str;
 
 use super::{Job, Objections, Round};
 use crate::check::rest;
-use crate::site::lock;
 
 /// The pause before a finding is confirmed. The other jobs follow a change at the source in less.
 const CONFIRM_MS: i64 = 8_000;
@@ -32,7 +31,7 @@ impl Job for Checks {
             } = round;
             let site = &desk.site;
             if image.links().is_finished(link) {
-                lock(&desk.board).blockers = None;
+                desk.board.lock().blockers = None;
                 desk.object(Self::NAME, Objections::new());
                 return Ok(());
             }
@@ -58,7 +57,7 @@ impl Job for Checks {
                 *rest_ms = CONFIRM_MS;
             }
             let confirmed = found.iter().filter(|it| self.suspected.contains(it));
-            lock(&desk.board).blockers = Some((confirmed.cloned().collect(), site.now()));
+            desk.board.lock().blockers = Some((confirmed.cloned().collect(), site.now()));
             self.suspected = found;
             Ok(())
         })

@@ -15,7 +15,7 @@ use super::ends::{self, Ends};
 use super::offsets::{self, Committed, Snapshot};
 use super::survey::{apply_to_groups, survey};
 use super::{Desk, Job, Objections, Round, moves, returns, topic_names};
-use crate::site::{lock, some};
+use crate::site::some;
 use crate::source::{Client, failed};
 
 /// The most groups in one request to the source.
@@ -111,7 +111,7 @@ impl Groups {
             & offsets::complete(site, image, link, &groups).await
             && failure.is_none();
         {
-            let mut board = lock(&desk.board);
+            let mut board = desk.board.lock();
             board.groups_at = has_all.then_some(began).or(board.groups_at);
             let active = groups
                 .iter()
@@ -133,7 +133,7 @@ impl Groups {
         // The leaders respond first, so that the metadata know of each failover that they know of.
         let survey = survey(site).await;
         let (image, link) = site.look().await;
-        let applied_at = (lock(&desk.board).offsets_at).unwrap_or(*self.began.get_or_insert(began));
+        let applied_at = (desk.board.lock().offsets_at).unwrap_or(*self.began.get_or_insert(began));
         let reached = self
             .pending
             .take_if(|it| it.is_over(site, &applied_at, &image, &survey, warnings));
@@ -148,9 +148,9 @@ impl Groups {
                 )
                 .await
         {
-            lock(&desk.board).offsets_at = Some(snapshot.at);
+            desk.board.lock().offsets_at = Some(snapshot.at);
         }
-        if lock(&desk.board).offsets_at != Some(began) {
+        if desk.board.lock().offsets_at != Some(began) {
             offsets::begin(site, &image, &link, &survey, &groups).await;
             for (name, group) in &groups {
                 if let Some(known) = self.committed.get_mut(name) {

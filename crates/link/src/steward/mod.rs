@@ -32,8 +32,9 @@ mod promotion;
 mod returns;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use env::Mutex;
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::links::{ItemKind, ItemState, Link, Lockout};
@@ -41,7 +42,7 @@ use protocol::Str;
 use protocol::ottla_describe_links_response::LinkReport;
 use types::Mono;
 
-use crate::site::{Owned, Site, lock};
+use crate::site::{Owned, Site};
 use crate::source::Source;
 
 /// The most warnings that one job shows.
@@ -123,7 +124,7 @@ impl Steward {
     }
 
     pub fn add_to(&self, report: &mut LinkReport) {
-        let board = lock(&self.desk.board);
+        let board = self.desk.board.lock();
         // All jobs have the same words for a source that is down.
         let warnings = std::collections::BTreeSet::from_iter(board.warnings.values().flatten());
         report.is_steward = true;
@@ -181,11 +182,11 @@ impl Desk {
     }
 
     fn object(&self, job: &'static str, objections: Objections) {
-        lock(&self.board).objections.insert(job, objections);
+        self.board.lock().objections.insert(job, objections);
     }
 
     fn show(&self, job: &'static str, link: &Link, warnings: Vec<String>) {
-        let mut board = lock(&self.board);
+        let mut board = self.board.lock();
         let is_known = |warning| board.warnings.values().flatten().any(|it| it == warning);
         for warning in warnings.iter().filter(|it| !is_known(*it)) {
             tracing::warn!(event = "link_warning", link = %link.name, "{warning}");

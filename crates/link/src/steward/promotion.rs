@@ -17,7 +17,6 @@ use super::survey::survey;
 use super::{Job, Round};
 use crate::check::schemas;
 use crate::lockout::{self, LockedTopic};
-use crate::site::lock;
 use crate::source::{Client, failed};
 use crate::vet;
 
@@ -246,7 +245,7 @@ async fn check(round: &Round<'_>, topics: &[LockedTopic], since: Mono) -> Result
     if !is_forced && let Some(why) = schemas::objection(&round.desk.site).await? {
         return Err(format!("{why}; --force goes on all the same"));
     }
-    let board = lock(&round.desk.board);
+    let board = round.desk.board.lock();
     // The regular check can be older than the one above.
     let objections = board
         .objections

@@ -9,7 +9,7 @@ use protocol::{MetadataRecord, Str};
 use security::quota::{Entity, Kind, Rate};
 
 use super::{Job, Objections, Round, acls, users};
-use crate::site::{lock, some};
+use crate::site::some;
 use crate::source::{Client, failed};
 
 /// What differs between the clusters, each with whether it stands in the way of a switch.
@@ -79,7 +79,7 @@ async fn follow(round: &mut Round<'_>) -> Result<(), String> {
         warnings.extend(site.propose(records).await?.into_iter().map(String::from));
     }
     if has_acls {
-        lock(&desk.board).rights_at = Some(began);
+        desk.board.lock().rights_at = Some(began);
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! The log levels of this process, which operators change at runtime.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
 use broker::program::{LogLevels, ROOT_LOGGER, parts_of};
+use env::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{Registry, reload};
@@ -54,22 +54,18 @@ impl Levels {
 
     /// Levels that were set at runtime last until the settings have other levels.
     pub fn configure(&self, wanted: Targets) -> Result<(), reload::Error> {
-        let mut configured = self.configured();
+        let mut configured = self.configured.lock();
         if self.is_from_option || *configured == wanted {
             return Ok(());
         }
         configured.clone_from(&wanted);
         self.filter.reload(wanted)
     }
-
-    fn configured(&self) -> MutexGuard<'_, Targets> {
-        (self.configured.lock()).expect("no holder of this lock panics")
-    }
 }
 
 impl LogLevels for Levels {
     fn list(&self) -> BTreeMap<String, LevelFilter> {
-        let configured = self.configured();
+        let configured = self.configured.lock();
         let current = self.filter.clone_current().unwrap_or_default();
         let root = current.default_level().unwrap_or(LevelFilter::OFF);
         let level_of = |name: &str| {

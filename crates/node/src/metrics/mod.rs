@@ -18,12 +18,13 @@ mod queues;
 mod quorum;
 mod schemas;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use broker::monitor::{QuorumCounts, Sample};
 use broker::{BrokerConfig, Roles};
 use bytes::Bytes;
+use env::Mutex;
 use protocol::Str;
 use text::prometheus::Text;
 use tokio::runtime::{Handle, RuntimeMetrics};
@@ -85,7 +86,7 @@ impl Metrics {
     pub fn write(&self, config: &BrokerConfig, sample: &Sample) -> Scrape {
         let (before, now) = self.window(sample);
         let span = now.at - before.at;
-        let mut last = self.last.lock().expect("no holder of this lock panics");
+        let mut last = self.last.lock();
         let expected = sample.replicas.len() * REPLICA_BYTES;
         let mut text = reuse(std::mem::take(&mut last), expected);
         process::write(
@@ -131,7 +132,7 @@ impl Metrics {
     }
 
     fn window(&self, sample: &Sample) -> (Totals, Totals) {
-        let mut windows = self.windows.lock().expect("no holder of this lock panics");
+        let mut windows = self.windows.lock();
         let workers = self.runtime.num_workers();
         let busy = (0..workers).map(|it| self.runtime.worker_total_busy_duration(it));
         let now = Totals {

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
 use broker::SaslConfig;
 use broker_tokio::Monitor;
-use env::{Clock as _, Env as _, Spawner as _};
+use env::{Clock as _, Env as _, Mutex, Spawner as _};
 use env_tokio::TokioEnv;
 use http::{Basic, Peer, bearer_token};
 use metadata::Image;
@@ -113,7 +113,7 @@ impl Logins {
         let (image, name, given) = (self.monitor.image(), user.clone(), password.clone());
         let hashing = move || image.security().check_password(&name, &given, &hashes);
         if let Some(credential) = self.env.spawner().offload("schema-logins", hashing).await {
-            (self.verified()).insert(user.clone(), (credential, password.clone()));
+            (self.verified.lock()).insert(user.clone(), (credential, password.clone()));
             if self.is_verified(login) {
                 return Ok(());
             }
@@ -125,7 +125,7 @@ impl Logins {
 
     /// A new password or the deletion of the user replaces the credential. The old password is then forgotten.
     fn is_verified(&self, Basic { user, password }: &Basic) -> bool {
-        let (image, mut verified) = (self.monitor.image(), self.verified());
+        let (image, mut verified) = (self.monitor.image(), self.verified.lock());
         let Some((credential, known)) = verified.get(user) else {
             return false;
         };
@@ -135,10 +135,6 @@ impl Logins {
         }
         verified.remove(user);
         false
-    }
-
-    fn verified(&self) -> MutexGuard<'_, BTreeMap<String, (Arc<Credential>, Secret)>> {
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Translates between HTTP and the requests of the registry, which has the paths.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -11,6 +11,7 @@ use axum::http::header::{CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{self as web, HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use env::Mutex;
 use env_tokio::TokioEnv;
 use futures_util::TryStreamExt as _;
 use http::Peer;
@@ -136,7 +137,7 @@ impl Port {
     }
 
     fn may_audit(&self) -> bool {
-        let mut audited = self.audited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut audited = self.audited.lock();
         if audited.0.elapsed() >= Duration::from_secs(1) {
             *audited = (Instant::now(), 0);
         }

@@ -3,11 +3,11 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use broker::BrokerConfig;
 use broker::flight::FlightRecorder;
-use env::{Clock as _, Env as _, Spawner as _};
+use env::{Clock as _, Env as _, Mutex, Spawner as _};
 use env_tokio::TokioEnv;
 use tokio::signal::unix::{SignalKind, signal};
 use types::BrokerId;

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use env::Mutex;
 use env::objects::{ErrorKind, ObjectError, Refusal};
 use futures_util::StreamExt;
 use md5::{Digest, Md5};
@@ -169,7 +170,7 @@ impl Transport {
 
     /// An update can take longer than all retries of a command, so a request waits for it.
     fn is_updating(&self, status: StatusCode) -> bool {
-        let mut since = self.updating_since.lock().expect("no change of it panics");
+        let mut since = self.updating_since.lock();
         let is_gone = matches!(self.source, Source::ManagedIdentity) && status == StatusCode::GONE;
         *since = is_gone.then(|| since.unwrap_or_else(Instant::now));
         since.is_some_and(|it| it.elapsed() < UPDATE_TIME)

@@ -2,8 +2,9 @@
 //! text, so the least recently used ones go when the budget is spent.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use env::Mutex;
 use schema::Schema;
 
 use super::state::Stored;
@@ -30,21 +31,17 @@ impl Cache {
     }
 
     pub fn find(&self, purpose: Purpose, stored: &Arc<Stored>) -> Option<Schema> {
-        self.shares()[purpose as usize].find(stored)
+        self.0.lock()[purpose as usize].find(stored)
     }
 
     pub fn keep(&self, purpose: Purpose, stored: &Arc<Stored>, schema: &Schema) {
-        let evicted = self.shares()[purpose as usize].keep(stored, schema);
+        let evicted = self.0.lock()[purpose as usize].keep(stored, schema);
         // Freeing a schema takes long, so the lock is released first.
         drop(evicted);
     }
 
     pub fn bytes(&self) -> usize {
-        self.shares().iter().map(|it| it.bytes).sum()
-    }
-
-    fn shares(&self) -> MutexGuard<'_, [Share; 2]> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter().map(|it| it.bytes).sum()
     }
 }
 

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
-use env::{Either, Entropy, Env, race, watch};
+use env::{Either, Entropy, Env, Mutex, race, watch};
 use flow::permit::FairSemaphore;
 use flow::wait::until;
 use metadata::{DisklessConfig, Image};
@@ -260,6 +260,6 @@ impl Buffer {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.lock()
     }
 }

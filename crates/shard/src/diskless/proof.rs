@@ -5,8 +5,7 @@
 //! is renewed beside them after half of that time, so none of them waits. The last object before a pause is read
 //! back, too. So a store that begins to lose objects is noticed within that time.
 
-use std::sync::{Mutex, MutexGuard};
-
+use env::Mutex;
 use tier::Part;
 use tokio::sync::Notify;
 use types::Mono;
@@ -28,7 +27,7 @@ struct State {
 impl Proof {
     /// Returns whether an object can do without a check of its own. Then it may be checked later.
     pub fn covers(&self, (part, began): (Part, Mono), now: Mono, valid_ms: i64) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let holds = state.since.is_some_and(|it| now < it.after_ms(valid_ms));
         if holds {
             state.unchecked = Some((part, began));
@@ -39,33 +38,30 @@ impl Proof {
 
     /// Waits for an object to check. Returns when that is due.
     pub async fn next_check(&self, valid_ms: impl Fn() -> i64) -> Mono {
-        while self.lock().unchecked.is_none() {
+        while self.state.lock().unchecked.is_none() {
             self.has_unchecked.notified().await;
         }
-        self.lock()
+        self.state
+            .lock()
             .since
             .map_or(Mono(0), |it| it.after_ms(valid_ms() / 2))
     }
 
     pub fn take_unchecked(&self) -> Option<(Part, Mono)> {
-        self.lock().unchecked.take()
+        self.state.lock().unchecked.take()
     }
 
     /// The store has not answered, so the check is repeated unless a newer object has come.
     pub fn put_back(&self, unchecked: (Part, Mono)) {
-        self.lock().unchecked.get_or_insert(unchecked);
+        self.state.lock().unchecked.get_or_insert(unchecked);
     }
 
     pub fn renew(&self, began: Mono) {
-        let since = &mut self.lock().since;
+        let since = &mut self.state.lock().since;
         *since = Some(began).max(*since);
     }
 
     pub fn revoke(&self) {
-        *self.lock() = State::default();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        *self.state.lock() = State::default();
     }
 }

@@ -4,11 +4,11 @@
 //! have arrived by then fail with it, so none overtakes an earlier one. The bucket then counts as down until
 //! it has taken a small object, and given it back.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use env::entropy::ChaCha8Rng;
-use env::{Clock, Either, Entropy, Env, Spawner, race, watch};
+use env::{Clock, Either, Entropy, Env, Mutex, Spawner, race, watch};
 use flow::wait::{pause, rare_pause, until, within};
 use futures_util::future::{BoxFuture, join3};
 use futures_util::{StreamExt, stream};
@@ -293,7 +293,7 @@ impl<E: Env> Uploader<'_, E> {
     fn new_id(&self) -> ObjectId {
         let image = self.image();
         let spaces = (image.spaces()).expect("a cluster with a diskless topic has a space");
-        let mut random = self.random.lock().expect("no holder of this lock panics");
+        let mut random = self.random.lock();
         ObjectId {
             space: spaces.own,
             stamp: spaces.last_version,

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use env::Mutex;
 use flow::permit::machine_of;
 use types::ProducerId;
 
@@ -90,7 +91,7 @@ impl Holders {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 }
 

@@ -17,11 +17,11 @@ mod coordinators;
 mod report;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
 
-use env::watch;
+use env::{Mutex, watch};
 use metadata::Image;
 
 use self::coordinators::Coordinators;

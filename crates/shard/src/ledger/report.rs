@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::fmt;
-use std::sync::MutexGuard;
+
 use std::sync::atomic::Ordering::Relaxed;
 
 use flow::reminder::Reminder;
@@ -143,7 +143,7 @@ impl Ledger {
             return;
         }
         let (bytes, stalled) = (self.usage.sum(), self.coordinators.stalled.load(Relaxed));
-        if stalled > 0 && self.reminders().stalled.rings(now) {
+        if stalled > 0 && self.reminders.lock().stalled.rings(now) {
             tracing::error!(
                 event = "client_state_too_large",
                 bytes,
@@ -151,12 +151,12 @@ impl Ledger {
                 "the stored groups and transactional ids do not fit into memory, so some coordinators do not load: \
                 run `ottla cluster trim --idle 1h` to delete what no client has used for an hour, or give the node more memory"
             );
-        } else if bytes > budget && self.reminders().over.rings(now) {
+        } else if bytes > budget && self.reminders.lock().over.rings(now) {
             tracing::warn!(event = "client_state_over_budget", bytes, budget,
                 largest = %self.report().largest(),
                 "groups, offsets, producers and transactional ids take more than ottla.client.state.bytes: \
                 run `ottla cluster trim --idle 1h` to delete what no client has used for an hour, or raise that setting");
-        } else if bytes <= budget && self.reminders().high.rings(now) {
+        } else if bytes <= budget && self.reminders.lock().high.rings(now) {
             tracing::warn!(event = "client_state_high", used_bytes, budget,
                 largest = %self.report().largest(),
                 "groups, offsets, producers and transactional ids are near ottla.client.state.bytes, and at three \
@@ -165,7 +165,7 @@ impl Ledger {
     }
 
     pub(super) fn report_refusal(&self, now: Mono, holder: &Holder, kind: Kind) {
-        if self.reminders().refused.rings(now) {
+        if self.reminders.lock().refused.rings(now) {
             let report = self.report();
             tracing::warn!(event = "client_state_refused",
                 client = %self.describe(holder), kind = kind.name(),
@@ -183,11 +183,5 @@ impl Ledger {
             bytes: self.planned(&holder.usage),
             refusals: holder.refusals.load(Relaxed),
         }
-    }
-
-    fn reminders(&self) -> MutexGuard<'_, Reminders> {
-        self.reminders
-            .lock()
-            .expect("no holder of this lock panics")
     }
 }

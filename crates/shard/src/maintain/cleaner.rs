@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
-use env::{Clock, Env, Spawner, race, watch};
+use env::{Clock, Env, Mutex, Spawner, race, watch};
 use metadata::{CleanerConfig, Image};
 use storage::upkeep::compaction::Pace;
 use types::Mono;
@@ -45,7 +45,7 @@ impl Cleaner {
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<Weak<watch::Sender<()>>>> {
-        let mut queue = self.queue.lock().expect("no holder of this lock panics");
+        let mut queue = self.queue.lock();
         queue.retain(|ticket| ticket.strong_count() > 0);
         queue
     }

@@ -7,8 +7,8 @@
 //! not ask.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
+use env::Mutex;
 use metadata::names::SHARE_STATE_TOPIC;
 use metadata::{Image, ResourceType};
 use tokio::sync::Notify;
@@ -51,7 +51,7 @@ impl Holds {
         if image.topic(SHARE_STATE_TOPIC).is_none() {
             return false;
         }
-        let (known, end) = (&mut self.lock().are_needed, image.position().0);
+        let (known, end) = (&mut self.state.lock().are_needed, image.position().0);
         known.take_if(|it| it.0 != end);
         let look = || {
             image.config_resources().any(|it| {
@@ -70,7 +70,7 @@ impl Holds {
         wanted: Offset,
         now: Mono,
     ) -> Offset {
-        let State { holds, overdue, .. } = &mut *self.lock();
+        let State { holds, overdue, .. } = &mut *self.state.lock();
         let new = || Hold {
             epoch,
             wanted: Offset(0),
@@ -104,7 +104,7 @@ impl Holds {
 
     /// Retention has nothing to delete any more.
     pub(crate) fn end(&self, id: TopicPartition) {
-        self.lock().holds.remove(&id);
+        self.state.lock().holds.remove(&id);
     }
 
     /// Returns when a hold begins.
@@ -114,7 +114,7 @@ impl Holds {
 
     /// The partitions that wait, with the offsets before which they want to delete.
     pub fn waiting(&self, now: Mono) -> BTreeMap<TopicPartition, Offset> {
-        let holds = &mut self.lock().holds;
+        let holds = &mut self.state.lock().holds;
         holds.retain(|_, it| now < it.last_asked.after_ms(LAPSE_MS));
         let waiting = holds.iter().filter(|(_, it)| it.cleared < it.wanted);
         waiting.map(|(id, it)| (*id, it.wanted)).collect()
@@ -122,18 +122,15 @@ impl Holds {
 
     /// All groups with dead letters have finished the records before `end`.
     pub fn clear(&self, id: TopicPartition, end: Offset, now: Mono) {
-        if let Some(hold) = self.lock().holds.get_mut(&id).filter(|it| it.cleared < end) {
+        let holds = &mut self.state.lock().holds;
+        if let Some(hold) = holds.get_mut(&id).filter(|it| it.cleared < end) {
             (hold.cleared, hold.last_progress) = (end, now);
         }
     }
 
     /// The partitions whose retention has stopped waiting since the last call.
     pub fn take_overdue(&self) -> Vec<TopicPartition> {
-        std::mem::take(&mut self.lock().overdue)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        std::mem::take(&mut self.state.lock().overdue)
     }
 }
 

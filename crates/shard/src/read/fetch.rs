@@ -11,9 +11,8 @@
 //! in the background for the next fetch. So a slow source need not hold up the other partitions.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
-use env::{Clock, Disk, Env};
+use env::{Clock, Disk, Env, Mutex};
 use flow::permit::NO_CLIENT;
 use flow::wait::rare_pause;
 use futures_util::{StreamExt, stream};
@@ -100,7 +99,7 @@ impl<E: Env> Reader<E> {
             true => 1,
             false => TURN_PIECES * self.config.piece_bytes as usize,
         };
-        let mut turns = turns.lock().expect("no holder of this lock panics");
+        let mut turns = turns.lock();
         let turns = turns.assign(env.clock().mono(), &reads, turn_bytes, bytes_min);
         let mut next_turn = Vec::new();
         for (answer, turn) in answers.into_iter().zip(turns) {

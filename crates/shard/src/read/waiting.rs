@@ -1,8 +1,9 @@
 //! The fetches that wait for news of a partition.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, Weak};
+use std::sync::{MutexGuard, Weak};
 
+use env::Mutex;
 use tokio::sync::Notify;
 use types::NextOffset;
 
@@ -18,7 +19,7 @@ pub struct News {
 
 impl News {
     pub fn awake(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.awake.lock().expect("no holder of this lock panics")
+        self.awake.lock()
     }
 }
 

@@ -32,9 +32,9 @@ pub(crate) mod upload;
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
-use env::Env;
+use env::{Env, Mutex};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
 use protocol::{AlterPartitionRequest, AlterPartitionResponse};
@@ -142,7 +142,7 @@ impl Tiers {
     }
 
     pub fn status(&self) -> MutexGuard<'_, UploadStatus> {
-        self.status.lock().expect("no holder of this lock panics")
+        self.status.lock()
     }
 }
 

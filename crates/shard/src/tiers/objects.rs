@@ -93,7 +93,7 @@ impl<E: Env> Uploader<'_, E> {
     }
 
     pub(super) fn nonce(&self) -> u64 {
-        let mut random = self.random.lock().expect("no holder of this lock panics");
+        let mut random = self.random.lock();
         random.next_u64()
     }
 
@@ -154,7 +154,7 @@ impl<E: Env> Uploader<'_, E> {
             .stored_end
             .is_none();
         let is_expected = is_first && matches!(error, TierError::Unconfirmed { .. });
-        let mut warning = self.warning.lock().expect("no holder of this lock panics");
+        let mut warning = self.warning.lock();
         if !is_expected && warning.rings(self.env.clock().mono()) {
             tracing::warn!(event = "bucket_failed", %error,
                 "an upload has failed, so new records stay on the disks: trying again");

@@ -5,9 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
 
-use env::{Clock, Env, race};
+use env::{Clock, Env, Mutex, race};
 use flow::reminder::Reminder;
 use flow::wait::pause;
 use futures_util::future::{BoxFuture, join3};
@@ -83,13 +82,13 @@ impl Scheduler {
     /// Returns when the records that are stable now are uploaded, except those of stuck partitions.
     pub async fn flush(&self) {
         let (reply, done) = oneshot::channel();
-        self.lock().new_flushes.push(reply);
+        self.schedule.lock().new_flushes.push(reply);
         self.has_more.notify_one();
         let _ = done.await;
     }
 
     fn order(&self, id: TopicPartition, change: impl FnOnce(&mut Progress)) {
-        change(self.lock().partitions.entry(id).or_default());
+        change(self.schedule.lock().partitions.entry(id).or_default());
         self.has_more.notify_one();
     }
 
@@ -101,7 +100,7 @@ impl Scheduler {
         result: &Result<(), Failure>,
         finish: impl FnOnce(&mut Progress, Mono) -> bool,
     ) {
-        let (now, mut schedule) = (uploader.env.clock().mono(), self.lock());
+        let (now, mut schedule) = (uploader.env.clock().mono(), self.schedule.lock());
         if finish(schedule.partitions.entry(id).or_default(), now) || !schedule.flushes.is_empty() {
             self.has_more.notify_one();
         }
@@ -152,10 +151,6 @@ impl Scheduler {
             progress.finish_job(now, is_upload, &result) || (is_full && result.is_ok())
         });
     }
-
-    fn lock(&self) -> MutexGuard<'_, Schedule> {
-        self.schedule.lock().expect("no holder of this lock panics")
-    }
 }
 
 /// Runs until the task is aborted.
@@ -167,7 +162,7 @@ pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, scheduler: &Schedule
         loop {
             let image = uploader.shards.replication.image();
             // The backlog of a job that ends during the survey is outdated.
-            let (busy, flushes) = scheduler.lock().begin_survey(&image);
+            let (busy, flushes) = scheduler.schedule.lock().begin_survey(&image);
             let backlogs = match image.spaces() {
                 Some(_) => survey(uploader).await,
                 None => Vec::new(),
@@ -176,7 +171,7 @@ pub(super) async fn run<E: Env>(uploader: &Uploader<'_, E>, scheduler: &Schedule
             let alarms =
                 BTreeSet::from_iter(tiers.cache.alarms().iter().map(|it| it.key.partition));
             {
-                let mut schedule = scheduler.lock();
+                let mut schedule = scheduler.schedule.lock();
                 *tiers.status() = schedule.status(now, &backlogs);
                 schedule.follow_flushes(flushes, &backlogs);
                 // The receivers live as long as this loop.

@@ -4,10 +4,10 @@
 //! it learns of its own success. Until then it repeats a failed upload with the same key. So an outage of the
 //! store costs no reads of the disks, and no more memory than the chunks that were ready.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use env::entropy::ChaCha8Rng;
-use env::{Clock, Either, Entropy, Env, race};
+use env::{Clock, Either, Entropy, Env, Mutex, race};
 use flow::rate::Throttle;
 use flow::reminder::Reminder;
 use flow::wait::{pause, until};

@@ -7,9 +7,8 @@
 //! truncated after a change of the leader.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
-use env::Clock;
+use env::{Clock, Mutex};
 use records::BatchHeader;
 use types::{Mono, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
 
@@ -37,7 +36,7 @@ impl FirstBatches {
         batch: &BatchHeader,
     ) {
         if batch.base_sequence == Sequence(0) {
-            let (mut missing, keep_ms) = (self.lock(), KEEP_MS.max(producer_expiration_ms / 2));
+            let (mut missing, keep_ms) = (self.0.lock(), KEEP_MS.max(producer_expiration_ms / 2));
             missing.insert(key(topic, index, batch), clock.mono().after_ms(keep_ms));
             if missing.len() > BATCHES_MAX {
                 // By age, because clients choose the keys.
@@ -55,7 +54,7 @@ impl FirstBatches {
 
     pub fn acknowledged(&self, (producer, epoch, index, topic): Key) {
         for topic in [topic, Uuid::ZERO] {
-            self.lock().remove(&(producer, epoch, index, topic));
+            self.0.lock().remove(&(producer, epoch, index, topic));
         }
     }
 
@@ -67,12 +66,8 @@ impl FirstBatches {
         index: PartitionIndex,
         batch: &BatchHeader,
     ) -> bool {
-        let is_missing = |topic| self.lock().get(&key(topic, index, batch)) > Some(&clock.mono());
+        let is_missing = |topic| self.0.lock().get(&key(topic, index, batch)) > Some(&clock.mono());
         batch.base_sequence > Sequence(0) && (is_missing(topic) || is_missing(Uuid::ZERO))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Mono>> {
-        self.0.lock().expect("no holder of this lock panics")
     }
 }
 

@@ -7,10 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, BufMut};
-use env::Disk;
+use env::{Disk, Mutex};
 use partition::Tip;
 use tokio::sync::Notify;
 use types::{LeaderEpoch, NextOffset, PartitionIndex, TopicPartition, Uuid};
@@ -34,11 +33,11 @@ impl CommittedEnds {
     /// The last tip that was noted, by this process or an earlier one.
     #[must_use]
     pub fn of(&self, id: TopicPartition) -> Option<Tip> {
-        self.rows().get(&id).copied()
+        self.rows.lock().get(&id).copied()
     }
 
     pub fn note(&self, id: TopicPartition, tip: Tip) {
-        if tip.epoch != LeaderEpoch::NONE && self.rows().insert(id, tip) != Some(tip) {
+        if tip.epoch != LeaderEpoch::NONE && self.rows.lock().insert(id, tip) != Some(tip) {
             self.has_changed.notify_one();
         }
     }
@@ -47,10 +46,6 @@ impl CommittedEnds {
     pub async fn changed(&self) {
         self.has_changed.notified().await;
     }
-
-    fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<D: Disk> Logs<D> {
@@ -58,7 +53,7 @@ impl<D: Disk> Logs<D> {
     pub async fn load_committed_ends(&self) {
         let path = self.path().join(names::COMMITTED_ENDS);
         if let Ok(Some(bytes)) = files::read_whole(&self.disk, &path).await {
-            *self.committed.rows() = decode(&bytes).unwrap_or_default();
+            *self.committed.rows.lock() = decode(&bytes).unwrap_or_default();
         }
     }
 
@@ -71,7 +66,7 @@ impl<D: Disk> Logs<D> {
         is_hosted: impl Fn(TopicPartition) -> bool,
     ) -> io::Result<()> {
         let contents = {
-            let mut rows = self.committed.rows();
+            let mut rows = self.committed.rows.lock();
             rows.retain(|id, _| is_hosted(*id));
             encode(&rows)
         };

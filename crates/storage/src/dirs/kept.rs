@@ -6,9 +6,8 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use env::{Disk, File, IoClass, OpenMode, OpenOptions, SyncKind, Wall};
+use env::{Disk, File, IoClass, Mutex, OpenMode, OpenOptions, SyncKind, Wall};
 use tokio::sync::Notify;
 use types::{NextOffset, sometimes};
 
@@ -32,18 +31,17 @@ impl Kept {
     /// Whether this log directory has one.
     #[must_use]
     pub fn are_in(&self, log_dir: &Path) -> bool {
-        self.dirs().iter().any(|it| it.parent() == Some(log_dir))
+        self.dirs
+            .lock()
+            .iter()
+            .any(|it| it.parent() == Some(log_dir))
     }
 
     /// Waits until there is such a directory.
     pub async fn is_not_empty(&self) {
-        while self.dirs().is_empty() {
+        while self.dirs.lock().is_empty() {
             self.has_grown.notified().await;
         }
-    }
-
-    fn dirs(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.dirs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -51,14 +49,14 @@ impl<D: Disk> Logs<D> {
     /// Finds the directories of earlier processes, and forgets those that an operator has removed.
     pub async fn look_for_kept(&self) {
         for dir in self.placement().online() {
-            let known = self.kept.dirs().clone();
+            let known = self.kept.dirs.lock().clone();
             let Ok(entries) = self.disk.list(&dir.path).await else {
                 continue;
             };
             let found = entries
                 .iter()
                 .filter(|it| it.name.ends_with(names::KEPT_SUFFIX));
-            let mut dirs = self.kept.dirs();
+            let mut dirs = self.kept.dirs.lock();
             dirs.retain(|it| it.parent() != Some(&dir.path) || !known.contains(it));
             dirs.extend(found.map(|it| dir.path.join(&it.name)));
         }
@@ -100,7 +98,7 @@ impl<D: Disk> Logs<D> {
             (self.disk.rename(&draft, &kept).await).map_err(StorageError::io(&kept))?;
         }
         dir.sync_parent().await?;
-        self.kept.dirs().insert(kept.clone());
+        self.kept.dirs.lock().insert(kept.clone());
         self.kept.has_grown.notify_one();
         Ok((log, kept))
     }

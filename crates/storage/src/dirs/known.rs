@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
-use env::{Disk, OpenOptions};
+use env::{Disk, Mutex, OpenOptions};
 use futures_util::future::join_all;
 use types::{TopicPartition, Uuid};
 
@@ -127,7 +127,7 @@ impl KnownLogs {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::Disk;
+use env::{Disk, Mutex};
 use tokio::sync::Notify;
 use types::{TopicPartition, Uuid};
 
@@ -169,7 +169,7 @@ impl Placement {
 
     #[must_use]
     pub fn dir_of(&self, partition: TopicPartition) -> Option<usize> {
-        self.homes().of_log.get(&partition).map(|home| home.dir)
+        Some(self.homes.lock().of_log.get(&partition)?.dir)
     }
 
     /// The directory of a log, or the first if the log was not placed.
@@ -199,7 +199,7 @@ impl Placement {
     /// All placed logs with their directories.
     #[must_use]
     pub fn logs(&self) -> Vec<(TopicPartition, usize)> {
-        let homes = self.homes();
+        let homes = self.homes.lock();
         homes
             .of_log
             .iter()
@@ -210,7 +210,7 @@ impl Placement {
     /// The directory in which to open a log. One that was not placed, like the metadata log, is in
     /// the first.
     pub(crate) fn path_for(&self, partition: TopicPartition) -> Result<&Path, StorageError> {
-        let home = self.homes().of_log.get(&partition).copied();
+        let home = self.homes.lock().of_log.get(&partition).copied();
         let dir = &self.dirs[home.map_or(0, |home| home.dir)];
         if !dir.is_online() {
             return Err(dir.offline_error());
@@ -223,11 +223,11 @@ impl Placement {
     }
 
     pub(crate) fn set(&self, partition: TopicPartition, dir: usize, is_moving: bool) {
-        self.homes().set(partition, dir, is_moving);
+        self.homes.lock().set(partition, dir, is_moving);
     }
 
     pub(crate) fn remove(&self, partition: TopicPartition) {
-        self.homes().remove(partition);
+        self.homes.lock().remove(partition);
     }
 
     /// Lets [`Logs::place`] choose another directory for a closed log, if its own is absent.
@@ -256,14 +256,10 @@ impl Placement {
     }
 
     fn add_to_emptiest(&self, partition: TopicPartition) {
-        let mut homes = self.homes();
+        let mut homes = self.homes.lock();
         let online = (0..self.dirs.len()).filter(|dir| self.dirs[*dir].is_online());
         let emptiest = online.min_by_key(|dir| (self.dirs[*dir].is_full(), homes.counts[*dir]));
         homes.set(partition, emptiest.unwrap_or(0), false);
-    }
-
-    fn homes(&self) -> MutexGuard<'_, Homes> {
-        self.homes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -17,10 +17,10 @@
 //! If a piece is not there yet, its reader waits for it. If reading it failed, or if there was no
 //! memory for it, the reader reads the file itself.
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use env::{Disk, OpenMode};
+use env::{Disk, Mutex, OpenMode};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -29,9 +29,9 @@ use types::{NextOffset, Offset, sometimes};
 use crate::error::ReadError;
 use crate::format::index::{SegmentIndex, Span};
 use crate::read::segment_plan::{Checked, FilePlan};
+use crate::segment::ReadFile;
 use crate::segment::read_history::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX};
 use crate::segment::source::SegmentSource;
-use crate::segment::{ReadFile, lock};
 
 /// Four reads are prepared for each reader until all pieces have this much memory. Then only one is.
 const DEEP_BYTES_MAX: usize = 32 << 20;
@@ -119,8 +119,10 @@ impl<D: Disk> ReadAhead<D> {
 
     /// Frees the pieces and the prepared reads that were not used since the last call.
     pub fn forget_idle(&self) {
-        (self.pieces()).retain_mut(|it| !std::mem::replace(&mut it.is_idle, true));
-        lock(&self.prepared).retain_mut(|it| !std::mem::replace(&mut it.is_idle, true));
+        (self.pieces.lock()).retain_mut(|it| !std::mem::replace(&mut it.is_idle, true));
+        self.prepared
+            .lock()
+            .retain_mut(|it| !std::mem::replace(&mut it.is_idle, true));
     }
 
     /// Reads the records of the plan. If `goes_on`, it also starts to read the next pieces.
@@ -149,7 +151,7 @@ impl<D: Disk> ReadAhead<D> {
             chunks.push(read.bytes);
         }
         let len = chunks.iter().map(Bytes::len).sum::<usize>() as u32;
-        let is_sequential = lock(plan.source.history()).add_read(end - len..end, next);
+        let is_sequential = plan.source.history().lock().add_read(end - len..end, next);
         if is_sequential {
             plan.source.dir.note_read(len as usize);
         }
@@ -170,13 +172,18 @@ impl<D: Disk> ReadAhead<D> {
         let has_place = |all: &[Prepared<D>]| {
             all.len() < PREPARED_MAX && !all.iter().any(|it| it.is_for(&plan))
         };
-        if lock(plan.source.history()).position_of(plan.from).is_none()
+        if plan
+            .source
+            .history()
+            .lock()
+            .position_of(plan.from)
+            .is_none()
             || self.room.available_permits() < self.units / 4
-            || !has_place(&lock(&self.prepared))
+            || !has_place(&self.prepared.lock())
         {
             return;
         }
-        let Some(room) = self.make_room(&plan.span(&index), &mut self.pieces()) else {
+        let Some(room) = self.make_room(&plan.span(&index), &mut self.pieces.lock()) else {
             return;
         };
         let (file, from, piece_bytes) = (
@@ -186,7 +193,7 @@ impl<D: Disk> ReadAhead<D> {
         );
         let reading = async move { read_file(&plan, &index, piece_bytes).await.ok() };
         let reading = reading.boxed().shared();
-        lock(&self.prepared).push(Prepared {
+        self.prepared.lock().push(Prepared {
             file,
             from,
             reading: reading.clone(),
@@ -198,7 +205,7 @@ impl<D: Disk> ReadAhead<D> {
 
     /// `None` unless a prepared read has records, and they are within the limits of this plan.
     async fn take_prepared(&self, plan: &FilePlan<D>) -> Option<Checked> {
-        let found = (lock(&self.prepared).extract_if(.., |it| it.is_for(plan))).next()?;
+        let found = (self.prepared.lock().extract_if(.., |it| it.is_for(plan))).next()?;
         sometimes!(Rare: "a fetch finds its read prepared");
         // Another consumer may have caused it, for example one that gets open transactions.
         found.reading.await.filter(|read| {
@@ -230,7 +237,7 @@ impl<D: Disk> ReadAhead<D> {
                 break;
             };
             let Some(piece) = reading.await else {
-                self.pieces().retain(|piece| !piece.is(plan, number));
+                self.pieces.lock().retain(|piece| !piece.is(plan, number));
                 break;
             };
             let batches = piece.bytes_from(at);
@@ -252,7 +259,7 @@ impl<D: Disk> ReadAhead<D> {
     }
 
     fn find(&self, plan: &FilePlan<D>, number: u32) -> Option<Reading> {
-        let mut pieces = self.pieces();
+        let mut pieces = self.pieces.lock();
         let found = pieces.iter_mut().find(|piece| piece.is(plan, number))?;
         found.is_idle = false;
         Some(found.reading.clone())
@@ -260,7 +267,7 @@ impl<D: Disk> ReadAhead<D> {
 
     /// A reader has continued with the piece that begins at `at`.
     fn pass(&self, plan: &FilePlan<D>, at: u32) {
-        let mut pieces = self.pieces();
+        let mut pieces = self.pieces.lock();
         let is_before = |piece: &&mut Piece<D>| piece.end == at && piece.is_of(plan);
         if let Some(passed) = pieces.iter_mut().find(is_before) {
             passed.is_read = true;
@@ -272,7 +279,7 @@ impl<D: Disk> ReadAhead<D> {
 
     /// Starts to read a piece, if it is completely written and there is memory for it.
     fn begin(&self, plan: &FilePlan<D>, index: &SegmentIndex, number: u32) {
-        let mut pieces = self.pieces();
+        let mut pieces = self.pieces.lock();
         if let Some(piece) = pieces.iter_mut().find(|piece| piece.is(plan, number)) {
             piece.is_idle = false;
             return;
@@ -330,10 +337,6 @@ impl<D: Disk> ReadAhead<D> {
             }
         }
     }
-
-    fn pieces(&self) -> MutexGuard<'_, Vec<Piece<D>>> {
-        lock(&self.pieces)
-    }
 }
 
 impl<D: Disk> Piece<D> {
@@ -362,9 +365,9 @@ async fn read_file<D: Disk>(
     let number = plan.first_span(index).end.saturating_sub(1) / piece_bytes;
     let mut plan = plan.clone();
     plan.source.mode = mode_for(&plan, number, plan.from);
-    let known_start = lock(plan.source.history()).position_of(plan.from);
+    let known_start = plan.source.history().lock().position_of(plan.from);
     let read = plan.run_from(known_start).await?;
-    let mut history = lock(plan.source.history());
+    let mut history = plan.source.history().lock();
     match read.bytes.is_empty() {
         true => history.cancel_read(number, plan.from),
         false => history.add_pieces(read.start / piece_bytes..read.end() / piece_bytes),
@@ -374,7 +377,7 @@ async fn read_file<D: Disk>(
 
 /// The I/O mode for a read in this piece that begins now.
 fn mode_for<D: Disk>(plan: &FilePlan<D>, number: u32, from: Offset) -> OpenMode {
-    match lock(plan.source.history()).begin_read(number, from) {
+    match plan.source.history().lock().begin_read(number, from) {
         true => OpenMode::Buffered,
         false => plan.source.mode,
     }

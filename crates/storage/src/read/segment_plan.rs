@@ -14,7 +14,6 @@ use crate::format::index::{SegmentIndex, Span, interval_at};
 use crate::format::state::SegmentRow;
 use crate::read::selection::Wanted;
 use crate::segment::local::LocalSource;
-use crate::segment::lock;
 use crate::segment::source::{Layout, SegmentSource, SourceError};
 
 #[derive(Clone)]
@@ -73,7 +72,7 @@ impl<S: SegmentSource> SegmentPlan<S> {
     }
 
     pub(super) fn size_hint(&self) -> usize {
-        let exact = lock(self.source.history()).position_of(self.from);
+        let exact = self.source.history().lock().position_of(self.from);
         let start = exact.map(|it| it as usize).or(self.position(self.from.0));
         let left = (self.row().size as usize).saturating_sub(start.unwrap_or(0));
         // Zero would mean that the next partition has the first batch of the fetch.
@@ -111,7 +110,7 @@ impl<S: SegmentSource> SegmentPlan<S> {
         }
         let read = self.read_span(self.span(&index)).await?;
         if let Some(bytes) = read.refused_bytes {
-            lock(self.source.history()).add_refused(self.from, bytes);
+            self.source.history().lock().add_refused(self.from, bytes);
         }
         Ok(read)
     }
@@ -148,11 +147,16 @@ impl<S: SegmentSource> SegmentPlan<S> {
         if self.min_one {
             return false;
         }
-        if lock(self.source.history()).is_too_large(self.from, self.max_bytes) {
+        if self
+            .source
+            .history()
+            .lock()
+            .is_too_large(self.from, self.max_bytes)
+        {
             return true;
         }
         let size = self.size_above_limit(index).await;
-        size.inspect(|bytes| lock(self.source.history()).add_refused(self.from, *bytes))
+        size.inspect(|bytes| self.source.history().lock().add_refused(self.from, *bytes))
             .is_some()
     }
 

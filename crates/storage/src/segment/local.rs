@@ -5,10 +5,10 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, File, IoClass, OpenMode, OpenOptions};
+use env::{Disk, File, IoClass, Mutex, OpenMode, OpenOptions};
 use types::NextOffset;
 
 use crate::error::{ReadError, is_starved};
@@ -20,7 +20,7 @@ use crate::segment::aborts::{AbortSearch, confirm_aborts};
 use crate::segment::closed_segments::{build_index, load_index};
 use crate::segment::read_history::ReadHistory;
 use crate::segment::source::{Layout, SegmentSource, SourceError};
-use crate::segment::{FileCell, IndexCell, Replaced, lock};
+use crate::segment::{FileCell, IndexCell, Replaced};
 use crate::write::directory::Directory;
 
 /// The files of one segment. Read-ahead serves only this source, and uses the public fields.
@@ -180,7 +180,7 @@ impl<D: Disk> LocalSource<D> {
             (confirm_aborts(&self.dir, &self.layout.row, &mut index).await).unwrap_or(false);
         // Otherwise the old files may be worth more.
         if is_confirmed && index.has_all_tags() {
-            *lock(&self.file.rebuilt_index) = Some(Box::new(index.clone()));
+            *self.file.rebuilt_index.lock() = Some(Box::new(index.clone()));
         }
         Ok(index)
     }

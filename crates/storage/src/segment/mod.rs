@@ -19,9 +19,9 @@ pub(crate) mod source;
 pub(crate) mod aborts;
 pub(crate) mod closed_segments;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
-use env::{Disk, OpenMode, Wall};
+use env::{Disk, Mutex, OpenMode, Wall};
 use partition::{EpochCache, LogState, ProducerState};
 use records::BatchHeader;
 use types::knob;
@@ -190,7 +190,7 @@ impl<D: Disk> Segment<D> {
 
     /// Closes the file, and drops the indexes if they can be loaded again. A segment that is being read keeps both.
     pub(crate) fn release(&mut self) {
-        if self.is_out_of_place || lock(&self.file.history).check_use(self.row.size) {
+        if self.is_out_of_place || self.file.history.lock().check_use(self.row.size) {
             return;
         }
         self.file = FileCell::<D>::default();
@@ -200,7 +200,7 @@ impl<D: Disk> Segment<D> {
     }
 
     pub(crate) fn take_rebuilt_index(&self) -> Option<SegmentIndex> {
-        lock(&self.file.rebuilt_index).take().map(|it| *it)
+        self.file.rebuilt_index.lock().take().map(|it| *it)
     }
 
     /// Rolls back to `place` and makes the segment active again.
@@ -296,7 +296,7 @@ impl<D: Disk> Active<D> {
 
     /// Closes that file, unless it is being read.
     pub(crate) fn release(&mut self) {
-        if !lock(&self.file.history).check_use(u32::MAX) {
+        if !self.file.history.lock().check_use(u32::MAX) {
             self.close_file();
         }
     }
@@ -402,10 +402,6 @@ impl<D: Disk> Active<D> {
             replaced: self.replaced,
         }
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The first offset of the open transactions, or `base`.

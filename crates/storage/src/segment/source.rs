@@ -8,9 +8,10 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use env::Mutex;
 use types::Offset;
 
 use crate::error::ReadError;

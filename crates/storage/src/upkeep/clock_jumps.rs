@@ -13,10 +13,8 @@
 //! more than the node last saw, that counts as a jump for the first hour. So there is time to correct the
 //! clock, and a node that was really down for days keeps its records only one hour longer.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::{Buf, BufMut, Bytes};
-use env::Clock;
+use env::{Clock, Mutex};
 use types::Now;
 
 /// The two clocks are not read at the same instant.
@@ -54,7 +52,7 @@ impl ClockJumps {
     /// By how much to lengthen a time limit of `limit_ms`. Read the wall clock before this call, so that
     /// no jump comes in between.
     pub fn lead_ms(&self, clock: &impl Clock, limit_ms: i64) -> i64 {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.lead_ms(read(clock), limit_ms)
     }
 
@@ -65,23 +63,19 @@ impl ClockJumps {
 
     /// From now on, the wall clock alone counts. A simulation lets days pass in this way.
     pub fn switch_off(&self) {
-        self.state().is_off = true;
+        self.0.lock().is_off = true;
     }
 
     /// What the next process needs for [`ClockJumps::restore`]. It always has the same length.
     pub fn encode(&self, clock: &impl Clock) -> Bytes {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.encode(read(clock))
     }
 
     /// Call this before the other methods. Damaged bytes are ignored.
     pub fn restore(&self, clock: &impl Clock, stored: &[u8]) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.restore(read(clock), stored);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

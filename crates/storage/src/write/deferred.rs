@@ -13,10 +13,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, File, OpenMode};
+use env::{Disk, File, Mutex, OpenMode};
 use types::{NextOffset, sometimes};
 
 use crate::format::{files, names};
@@ -79,7 +79,7 @@ impl<D: Disk> Deferred<D> {
         direct_bytes_min: usize,
         chunks: &[Chunk],
     ) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let waiting = waiting.get_or_insert_with(|| {
             Box::new(Waiting {
                 writer: writer.clone(),
@@ -106,7 +106,7 @@ impl<D: Disk> Deferred<D> {
     /// Direct I/O opens the file by its name. So it needs `dir`, which keeps a new log from getting
     /// that name meanwhile.
     pub(crate) async fn write(&self, dir: Option<&Directory<D>>) -> Result<(), Failure> {
-        if self.lock().is_none() {
+        if self.waiting.lock().is_none() {
             return Ok(());
         }
         Box::pin(self.write_in_turn(dir))
@@ -125,18 +125,20 @@ impl<D: Disk> Deferred<D> {
     }
 
     async fn write_waiting(&self, dir: Option<&Directory<D>>) -> io::Result<()> {
-        let Some((writer, large_upto, start, blocks, added)) = self.lock().as_deref().map(|it| {
-            let start = it.pieces[0].start;
-            let blocks = Vec::from_iter(it.pieces.iter().map(|piece| piece.blocks.clone()));
-            let is_large = blocks.iter().map(Bytes::len).sum::<usize>() >= it.direct_bytes_min;
-            (
-                it.writer.clone(),
-                is_large.then_some(it.end),
-                start,
-                blocks,
-                it.added,
-            )
-        }) else {
+        let Some((writer, large_upto, start, blocks, added)) =
+            self.waiting.lock().as_deref().map(|it| {
+                let start = it.pieces[0].start;
+                let blocks = Vec::from_iter(it.pieces.iter().map(|piece| piece.blocks.clone()));
+                let is_large = blocks.iter().map(Bytes::len).sum::<usize>() >= it.direct_bytes_min;
+                (
+                    it.writer.clone(),
+                    is_large.then_some(it.end),
+                    start,
+                    blocks,
+                    it.added,
+                )
+            })
+        else {
             return Ok(());
         };
         let dir = dir.filter(|_| large_upto.is_some() && writer.mode == OpenMode::Buffered);
@@ -152,7 +154,7 @@ impl<D: Disk> Deferred<D> {
             }
         }
         file.write_at(u64::from(start), blocks).await?;
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.take_if(|it| {
             it.forget_before(added);
             sometimes!(Uncommon: "a log defers a write while it writes earlier ones"
@@ -179,7 +181,7 @@ impl<D: Disk> Deferred<D> {
     }
 
     fn pieces_in(&self, segment: i64, start: u32, len: usize) -> Vec<Piece> {
-        let waiting = self.lock();
+        let waiting = self.waiting.lock();
         let Some(waiting) = waiting.as_ref().filter(|it| it.writer.segment == segment) else {
             return Vec::new();
         };
@@ -189,10 +191,6 @@ impl<D: Disk> Deferred<D> {
             .filter(|piece| piece.end() > start)
             .cloned()
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Box<Waiting<D>>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

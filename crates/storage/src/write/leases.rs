@@ -1,8 +1,9 @@
 //! Locks names. Those who wait for a name get it in order.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use env::Mutex;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
@@ -25,7 +26,7 @@ impl Leases {
     /// Waits until the name is free.
     pub(crate) async fn take(&self, name: String) -> Lease {
         let turn = {
-            let mut names = self.lock();
+            let mut names = self.names.lock();
             match names.get_mut(&name) {
                 Some(waiting) => {
                     let (sender, turn) = oneshot::channel();
@@ -52,11 +53,6 @@ impl Leases {
     /// Takes the name if it is free.
     pub(crate) fn try_take(&self, name: String) -> Option<Lease> {
         self.take(name).now_or_never()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Waiting>> {
-        // No code panics while this lock is held.
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

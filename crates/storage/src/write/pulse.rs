@@ -5,7 +5,9 @@
 //!
 //! An idle disk shows nothing, so the node also probes each disk, and notes the result here.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use env::Mutex;
 
 #[derive(Debug, Default)]
 pub struct Pulse(Mutex<State>);
@@ -85,7 +87,7 @@ impl Pulse {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,8 +5,10 @@
 //! Each log holds a `Grant` for that. A grant counts in full until the log allocates again, so
 //! writes need no bookkeeping.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use env::Mutex;
 
 /// All logs together preallocate at most one in so many bytes of their disk.
 const DISK_PARTS: u64 = 10;
@@ -98,23 +100,19 @@ impl Space {
     /// Limits preallocation to a tenth of `total_bytes`, and to half of `free_bytes`. So it falls to
     /// nothing as the disk fills up.
     pub fn limit_preallocation(&self, total_bytes: u64, free_bytes: u64) {
-        self.grants().bytes_max = (total_bytes / DISK_PARTS).min(free_bytes / 2);
+        self.grants.lock().bytes_max = (total_bytes / DISK_PARTS).min(free_bytes / 2);
     }
 
     /// The logs have allocated at most so much beyond their records.
     #[must_use]
     pub fn preallocated_bytes(&self) -> u64 {
-        self.grants().bytes
+        self.grants.lock().bytes
     }
 
     /// Whether the logs should be asked for [`crate::upkeep::Maintenance::give_back_space`].
     #[must_use]
     pub fn wants_space_back(&self) -> bool {
-        self.grants().are_scarce()
-    }
-
-    fn grants(&self) -> MutexGuard<'_, Grants> {
-        self.grants.lock().unwrap_or_else(PoisonError::into_inner)
+        self.grants.lock().are_scarce()
     }
 }
 
@@ -165,7 +163,7 @@ impl Grant {
 
     /// The log has used up its grant. Returns the next one, which has whole blocks and at most `wanted` bytes.
     pub(crate) fn renew(&self, wanted: u64, block: u64) -> u64 {
-        let mut grants = self.space.grants();
+        let mut grants = self.space.grants.lock();
         grants.replace(&self.bytes, 0);
         let left = grants.bytes_max.saturating_sub(grants.bytes);
         let bytes = wanted.min(grants.share()).min(left) / block * block;
@@ -175,12 +173,12 @@ impl Grant {
 
     /// The file of the active segment has so many bytes beyond its records.
     pub(crate) fn set(&self, bytes: u64) {
-        self.space.grants().replace(&self.bytes, bytes);
+        self.space.grants.lock().replace(&self.bytes, bytes);
     }
 
     /// Whether the limit is near, and this log has clearly more than its share.
     pub(crate) fn is_surplus(&self) -> bool {
-        let grants = self.space.grants();
+        let grants = self.space.grants.lock();
         let share = grants.share();
         grants.are_scarce() && self.bytes.load(Ordering::Relaxed) > share + share / 4
     }

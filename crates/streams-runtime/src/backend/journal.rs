@@ -11,13 +11,11 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Mutex;
 
 use bytes::{Buf, BufMut, Bytes};
-use env::{Disk, File, OpenOptions, SyncKind};
+use env::{Disk, File, Mutex, OpenOptions, SyncKind};
 
 use super::{Backend, Memory, Pending, Space, Write};
-use crate::lock;
 
 const JOURNAL: &str = "journal";
 const NEXT_JOURNAL: &str = "journal.next";
@@ -92,7 +90,7 @@ impl<D: Disk> Journaled<D> {
         let mut slot = self.tail.lock().await;
         let tail = match slot.take() {
             Some(mut tail) if tail.end < tail.replace_at => {
-                let entries = std::mem::take(&mut *lock(&self.unwritten));
+                let entries = std::mem::take(&mut *self.unwritten.lock());
                 tail.append(entries).await?;
                 tail
             }
@@ -115,7 +113,7 @@ impl<D: Disk> Journaled<D> {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        let mut unwritten = lock(&self.unwritten);
+        let mut unwritten = self.unwritten.lock();
         unwritten.clear();
         let mut entries = Vec::new();
         for (space, map) in self.memory.spaces().iter() {
@@ -180,7 +178,7 @@ impl<D: Disk> Backend for Journaled<D> {
     }
 
     fn apply(&self, batch: &[Write]) -> io::Result<()> {
-        let mut unwritten = lock(&self.unwritten);
+        let mut unwritten = self.unwritten.lock();
         for Write { space, key, value } in batch {
             match value {
                 Some(value) => put_entry(&mut unwritten, PUT, *space, &[key, value]),
@@ -191,13 +189,13 @@ impl<D: Disk> Backend for Journaled<D> {
     }
 
     fn clear(&self, space: Space) -> io::Result<()> {
-        let mut unwritten = lock(&self.unwritten);
+        let mut unwritten = self.unwritten.lock();
         put_entry(&mut unwritten, CLEAR, space, &[]);
         self.memory.clear(space)
     }
 
     fn reset(&self) -> io::Result<()> {
-        let mut unwritten = lock(&self.unwritten);
+        let mut unwritten = self.unwritten.lock();
         put_entry(&mut unwritten, RESET, Space(0), &[]);
         self.memory.reset()
     }

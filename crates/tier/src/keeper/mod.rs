@@ -9,9 +9,9 @@
 mod heartbeats;
 mod neighbours;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
-use env::{Entropy, Env};
+use env::{Entropy, Env, Mutex};
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use metadata::custody::Note;
@@ -75,7 +75,7 @@ impl<E: Env> Keeper<E> {
 
     /// What an earlier controller in this process has seen does not count.
     fn term(&self, image: &Image) -> MutexGuard<'_, Term> {
-        let mut term = self.term.lock().expect("no holder of this lock panics");
+        let mut term = self.term.lock();
         let epoch = Some(image.position().1);
         if term.epoch < epoch {
             *term = Term::default();

@@ -8,10 +8,10 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Mutex, race};
 use flow::rate::Throttle;
 use flow::reminder::Reminder;
 use flow::wait::{pause, until};
@@ -155,7 +155,7 @@ impl Cache {
     /// The memory in use, with that of running downloads.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let state = self.lock();
+        let state = self.state.lock();
         state.blocks.bytes() + state.indexes.bytes()
     }
 
@@ -168,7 +168,7 @@ impl Cache {
     /// Saves the download of a manifest that this node has written.
     pub fn remember(&self, part: Part, manifest: Manifest) {
         let (now, bytes) = ((self.now)(), weight(part));
-        (self.lock().indexes).insert(now, part, Arc::new(manifest), bytes, now);
+        (self.state.lock().indexes).insert(now, part, Arc::new(manifest), bytes, now);
     }
 
     /// The same for a block of a shared object, if there is room. Readers at the end of a log come for it soon.
@@ -177,7 +177,7 @@ impl Cache {
             return;
         };
         let (now, bytes) = ((self.now)(), block.memory() + ENTRY_BYTES);
-        let blocks = &mut self.lock().blocks;
+        let blocks = &mut self.state.lock().blocks;
         if blocks.reserve(now, bytes) {
             blocks.release(bytes);
             let until = now.after_ms(BEGUN_MS);
@@ -210,7 +210,7 @@ impl Cache {
         part: Part,
         waiter: Option<&Weak<dyn Waiter>>,
     ) -> Lookup<Arc<T>> {
-        let (now, mut state) = ((self.now)(), self.lock());
+        let (now, mut state) = ((self.now)(), self.state.lock());
         if let Some(index) = state.indexes.get_mut(&part).cloned() {
             state.indexes.hold(part, now);
             return index.downcast().map_err(|_| part.inconsistent().into());
@@ -229,7 +229,7 @@ impl Cache {
         part: Part,
         waiter: Option<&Weak<dyn Waiter>>,
     ) -> Lookup<(Arc<Block>, usize)> {
-        let (now, mut state) = ((self.now)(), self.lock());
+        let (now, mut state) = ((self.now)(), self.state.lock());
         if let Some(found) = state.begin_block(now, part) {
             return Ok(found);
         }
@@ -251,17 +251,17 @@ impl Cache {
 
     /// The block if it is in memory. It starts no download.
     pub(crate) fn block_at_hand(&self, part: Part) -> Option<Arc<Block>> {
-        Some(self.lock().begin_block((self.now)(), part)?.0)
+        Some(self.state.lock().begin_block((self.now)(), part)?.0)
     }
 
     /// A reader needs this block no longer.
     pub(crate) fn done_with(&self, part: Part) {
-        self.lock().blocks.hold(part, (self.now)());
+        self.state.lock().blocks.hold(part, (self.now)());
     }
 
     /// Starts the downloads for which there is spare memory. Their first readers read `ahead` blocks ahead.
     pub(crate) fn read_ahead(&self, parts: &[Part], ahead: usize) {
-        let (now, mut state) = ((self.now)(), self.lock());
+        let (now, mut state) = ((self.now)(), self.state.lock());
         let mut spare = state.blocks.spare_bytes(now);
         for part in parts {
             if let Some((_, known)) = state.blocks.get_mut(part) {
@@ -284,19 +284,15 @@ impl Cache {
         let _ = self.jobs.send(job);
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
-    }
-
     async fn work<E: Env>(&self, env: &E, job: Job, throttle: &Throttle, rate: u64) {
         let waiters = match job {
             Job::WakeCrowded => {
                 pause(env, CROWDED_MS).await;
-                std::mem::take(&mut self.lock().crowded)
+                std::mem::take(&mut self.state.lock().crowded)
             }
             Job::Index(part, decode) => {
                 let index = self.download(env, part, decode).await;
-                let (now, mut state) = ((self.now)(), self.lock());
+                let (now, mut state) = ((self.now)(), self.state.lock());
                 if let Some(index) = index {
                     state.indexes.insert(now, part, index, weight(part), now);
                 }
@@ -311,7 +307,7 @@ impl Cache {
                     throttle.charge((self.now)(), part.bytes as usize, rate);
                 }
                 let block = self.download(env, part, Block::decode).await;
-                let (now, mut state) = ((self.now)(), self.lock());
+                let (now, mut state) = ((self.now)(), self.state.lock());
                 state.blocks.release(weight(part));
                 if let Some(block) = block {
                     let (bytes, until) = (block.memory() + ENTRY_BYTES, now.after_ms(FRESH_MS));
@@ -344,7 +340,7 @@ impl Cache {
         let error = match read {
             Ok(value) => {
                 // Another block of the object can still be damaged.
-                if self.lock().alarms.get(&part.key) == Some(&part) {
+                if self.state.lock().alarms.get(&part.key) == Some(&part) {
                     self.end_alarm(part.key);
                 }
                 return Some(value);
@@ -352,14 +348,14 @@ impl Cache {
             Err(error) => error,
         };
         if !self.report(part, &error) {
-            if self.lock().warning.rings((self.now)()) {
+            if self.state.lock().warning.rings((self.now)()) {
                 tracing::warn!(event = "bucket_failed", %error,
                     "a read from the bucket has failed, so consumers of old records wait: trying again");
             }
             pause(env, RETRY_MS).await;
             return None;
         }
-        let (now, mut state) = ((self.now)(), self.lock());
+        let (now, mut state) = ((self.now)(), self.state.lock());
         state.broken.retain(|_, (_, until)| *until > now);
         state.broken.insert(part, (error, now.after_ms(BROKEN_MS)));
         None
@@ -370,7 +366,7 @@ impl Cache {
         let TierError::Broken { key, why } = error else {
             return false;
         };
-        let (meter, mut state) = (&self.bucket.meter, self.lock());
+        let (meter, mut state) = (&self.bucket.meter, self.state.lock());
         if !meter.readings().broken.contains_key(key) || state.warning.rings((self.now)()) {
             tracing::error!(event = "object_broken", %error,
                 "records in the bucket cannot be read: bring the object back, or run `ottla objects skip`");
@@ -385,12 +381,12 @@ impl Cache {
     /// The parts that reads have found missing, damaged or archived, and that may still be needed.
     #[must_use]
     pub fn alarms(&self) -> Vec<Part> {
-        self.lock().alarms.values().copied().collect()
+        self.state.lock().alarms.values().copied().collect()
     }
 
     /// The object is back, or nothing needs it any more.
     pub fn end_alarm(&self, key: ObjectKey) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.alarms.remove(&key).is_some() {
             state.broken.retain(|part, _| part.key != key);
             self.bucket.meter.note_sound(&key.to_string());
@@ -437,7 +433,7 @@ impl Downloads {
             loop {
                 let since = (cache.now)();
                 pause(env, IDLE_MS).await;
-                cache.lock().blocks.forget_idle(since);
+                cache.state.lock().blocks.forget_idle(since);
             }
         };
         race(downloads, idle).await;

@@ -7,9 +7,9 @@
 //! those that do not rest.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use env::{Clock, Disk, Either3, Env, race, race3};
+use env::{Clock, Disk, Either3, Env, Mutex, race, race3};
 use flow::memory::Held;
 use flow::wait::{pause, rare_pause, until, waited_enough};
 use futures_util::FutureExt;

@@ -7,10 +7,10 @@
 //! A hang shows only while a write waits. So a node also [probes] each directory now and then, and at
 //! once when another of its directories stands still. A first directory whose probes fail makes way, too.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
-use env::Env;
+use env::{Env, Mutex};
 use flow::stopping::{Stop, Stopping, stop};
 use flow::wait::pause;
 use futures_util::future::{join, join_all};
@@ -122,18 +122,12 @@ impl Withdrawal {
         let was_withdrawn = self.is_withdrawn.swap(is_withdrawn, Ordering::Relaxed);
         if is_withdrawn && !was_withdrawn {
             sometimes!(Uncommon: "a broker withdraws because its disk hangs");
-            *self.connections() = stop();
+            *self.connections.lock() = stop();
         }
     }
 
     /// Tells when the next withdrawal begins.
     pub fn next(&self) -> Stopping {
-        self.connections().1.clone()
-    }
-
-    fn connections(&self) -> MutexGuard<'_, (Stop, Stopping)> {
-        self.connections
-            .lock()
-            .expect("no holder of this lock panics")
+        self.connections.lock().1.clone()
     }
 }

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use env::{Clock, Either, Env, Spawner, race};
+use env::{Clock, Either, Env, Mutex, Spawner, race};
 use flow::rate::Throttle;
 use flow::wait::{pause, within};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -71,7 +71,7 @@ impl Moves {
     }
 
     pub fn targets(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Arc<Target>>> {
-        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.targets.lock()
     }
 }
 

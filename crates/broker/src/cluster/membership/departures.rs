@@ -4,8 +4,8 @@
 //! then takes up to a second to ask again.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use env::Mutex;
 use metadata::Image;
 use types::{BrokerId, Mono};
 
@@ -20,16 +20,12 @@ impl Departures {
     pub fn note(&self, now: Mono, old: &Image, new: &Image) {
         for broker in new.brokers().filter(|it| it.fenced) {
             if old.broker(broker.id).is_some_and(|it| !it.fenced) {
-                self.until().insert(broker.id, now.after_ms(LISTED_MS));
+                self.0.lock().insert(broker.id, now.after_ms(LISTED_MS));
             }
         }
     }
 
     pub fn is_recent(&self, now: Mono, broker: BrokerId) -> bool {
-        self.until().get(&broker).is_some_and(|until| now < *until)
-    }
-
-    fn until(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Mono>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get(&broker).is_some_and(|until| now < *until)
     }
 }

@@ -7,10 +7,10 @@
 //! Brokers also send pings on these connections, and keep the results in `neighbours`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use controller::BrokerGone;
-use env::{Clock, Either3, Env, race, race3};
+use env::{Clock, Either3, Env, Mutex, race, race3};
 use flow::wait::{pause, within};
 use futures_util::FutureExt;
 use futures_util::stream::FuturesUnordered;
@@ -49,7 +49,7 @@ impl Suspects {
     }
 
     fn until(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Mono>> {
-        self.0.lock().expect("nothing panics under this lock")
+        self.0.lock()
     }
 }
 

@@ -4,8 +4,8 @@
 //! whether the cluster has gone on without this one. `evidence` sends them.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use env::Mutex;
 use metadata::{BrokerRegistration, Image};
 use shard::Replication;
 use types::{BrokerId, Mono};
@@ -70,11 +70,11 @@ impl Neighbours {
 
     /// Nobody tries to reach a fenced broker, so its silence means nothing when it returns.
     pub(super) fn forget(&self, id: BrokerId) {
-        self.lock().remove(&id);
+        self.0.lock().remove(&id);
     }
 
     fn update(&self, broker: &BrokerRegistration, change: impl FnOnce(&mut Neighbour)) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let neighbour = all.entry(broker.id).or_default();
         if neighbour.epoch < broker.epoch {
             *neighbour = Neighbour {
@@ -88,14 +88,10 @@ impl Neighbours {
     }
 
     fn active(&self, image: &Image) -> BTreeMap<BrokerId, Neighbour> {
-        let mut all = self.lock().clone();
+        let mut all = self.0.lock().clone();
         all.retain(|id, known| {
             (image.broker(*id)).is_some_and(|it| it.is_active() && it.epoch == known.epoch)
         });
         all
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Neighbour>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

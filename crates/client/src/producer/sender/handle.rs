@@ -4,9 +4,9 @@
 //! the batches. It compresses and waits without the lock.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use env::{Clock, Either3, Env, race3};
+use env::{Clock, Either3, Env, Mutex, race3};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::Notify;
@@ -77,7 +77,7 @@ impl Drop for Callers {
 
 impl Shared {
     fn call<T>(&self, call: impl FnOnce(&mut Sender) -> T) -> Result<T> {
-        let mut guard = self.lock();
+        let mut guard = self.sender.lock();
         let sender = guard.as_mut().ok_or_else(|| producer_ended(false))?;
         let (result, has_news) = (call(sender), sender.take_news());
         drop(guard);
@@ -85,10 +85,6 @@ impl Shared {
             self.wake_task.notify_one();
         }
         Ok(result)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Sender>> {
-        self.sender.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -140,13 +136,13 @@ impl Task {
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut Sender) -> T) -> T {
-        work(self.0.lock().as_mut().expect("the task runs"))
+        work(self.0.sender.lock().as_mut().expect("the task runs"))
     }
 }
 
 impl Drop for Task {
     fn drop(&mut self) {
-        let sender = self.0.lock().take();
+        let sender = self.0.sender.lock().take();
         drop(sender);
     }
 }

@@ -1,7 +1,9 @@
 //! Tells the members whose records a producer processes that one of its transactions has not committed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use env::Mutex;
 
 /// A member's end. It is raised until the member takes it.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +40,7 @@ struct State {
 impl Aborts {
     /// A member that is new here also learns of earlier aborts, because they can have had its records.
     pub fn attach(&self, signal: &AbortSignal) {
-        let (mut state, member) = (self.state(), Arc::downgrade(&signal.0));
+        let (mut state, member) = (self.0.lock(), Arc::downgrade(&signal.0));
         if !state.members.iter().any(|it| it.ptr_eq(&member)) {
             state.members.retain(|it| it.strong_count() > 0);
             state.members.push(member);
@@ -47,14 +49,10 @@ impl Aborts {
     }
 
     pub fn raise(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.has_aborted = true;
         for member in state.members.iter().filter_map(Weak::upgrade) {
             member.store(true, Ordering::Release);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

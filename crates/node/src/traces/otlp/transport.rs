@@ -1,12 +1,13 @@
 //! The connection to the collector. `opentelemetry-otlp` encodes, compresses, sends and retries.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use async_trait::async_trait;
 use axum::http::{Request, Response};
 use bytes::Bytes;
+use env::Mutex;
 use opentelemetry_http::{HttpClient, HttpError};
 use opentelemetry_otlp::{
     Protocol, SpanExporter, WithExportConfig as _, WithHttpConfig as _, WithTonicConfig as _,
@@ -52,11 +53,7 @@ impl Transport {
     pub async fn send(&self, spans: Vec<SpanData>) -> Result<()> {
         // The library looks at its deadline only between two attempts.
         let sent = tokio::time::timeout(self.timeout, self.exporter.export(spans)).await;
-        let fault = self
-            .fault
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let fault = self.fault.lock().take();
         match (
             sent.ok()
                 .context("the collector does not respond in time")?,
@@ -143,7 +140,7 @@ impl HttpClient for Observed {
                 .map(|count| format!("the collector rejects {count} spans")),
             Err(error) => Some(explain(&**error)),
         };
-        *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = fault;
+        *self.fault.lock() = fault;
         response
     }
 }

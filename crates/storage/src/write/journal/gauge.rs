@@ -76,7 +76,7 @@ impl Gauge {
 
 impl Journal {
     pub(crate) fn sample(&self) -> Sample {
-        let (gauge, state) = (&self.gauge, self.lock());
+        let (gauge, state) = (&self.gauge, self.state.lock());
         Sample {
             segment_bytes: gauge.segment_bytes.load(Relaxed),
             journal_bytes: gauge.journal_bytes.load(Relaxed),

@@ -42,36 +42,36 @@ impl Journal {
     ) -> Result<Entries, StorageError> {
         self.load(disk).await?;
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        let entries = self.lock().old_entries.get(&*name).cloned();
+        let entries = self.state.lock().old_entries.get(&*name).cloned();
         batches::load(disk, entries.unwrap_or_default()).await
     }
 
     /// The batches of a file of an earlier process may take so much memory. Call this before they are read.
     pub(crate) fn limit_old_batches(&self, bytes: usize) {
-        self.lock().old_bytes_max = Some(bytes);
+        self.state.lock().old_bytes_max = Some(bytes);
     }
 
     /// Holds all logs, because the log directory `newer` has a later generation. Call this before the files are read.
     pub(crate) fn set_older_than(&self, newer: &Path, generation: u64) {
-        self.lock().older_than = Some((newer.into(), generation));
+        self.state.lock().older_than = Some((newer.into(), generation));
     }
 
     pub(crate) fn has_holes(&self) -> bool {
-        self.lock().has_holes
+        self.state.lock().has_holes
     }
 
     pub(crate) fn holds_any(&self) -> bool {
-        !self.lock().held.is_empty()
+        !self.state.lock().held.is_empty()
     }
 
     pub(crate) fn has_ends_in_doubt(&self) -> bool {
-        self.lock().has_ends_in_doubt
+        self.state.lock().has_ends_in_doubt
     }
 
     /// Keeps the entries of these logs, although their directories are absent. The names are the short ones of
     /// [`crate::dirs::known`].
     pub(crate) fn await_logs(&self, names: BTreeSet<String>) {
-        self.lock().awaited_logs = names;
+        self.state.lock().awaited_logs = names;
     }
 
     /// The log with this directory is back, or given up.
@@ -82,11 +82,11 @@ impl Journal {
     }
 
     fn awaits(&self, name: &str) -> bool {
-        names::short_name_of(name).is_some_and(|it| self.lock().awaited_logs.contains(&it))
+        names::short_name_of(name).is_some_and(|it| self.state.lock().awaited_logs.contains(&it))
     }
 
     pub(crate) fn drop_old_entries(&self, name: &str) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.old_entries.remove(name).is_some() | state.held.remove(name) {
             self.wake.notify_one();
         }
@@ -99,7 +99,7 @@ impl Journal {
             return false;
         }
         let unneeded: Vec<_> = {
-            let state = self.lock();
+            let state = self.state.lock();
             let is_needed = |file: &OldFile| {
                 file.has_note && !state.held.is_empty()
                     || state.old_entries.keys().any(|it| file.logs.contains(it))
@@ -113,10 +113,10 @@ impl Journal {
         };
         for (id, paths) in unneeded {
             if self.delete(disk, id, &paths).await.is_ok() {
-                self.lock().old_files.remove(&id);
+                self.state.lock().old_files.remove(&id);
             }
         }
-        self.lock().old_files.is_empty()
+        self.state.lock().old_files.is_empty()
     }
 
     /// Reads the files of earlier processes, once.
@@ -151,7 +151,7 @@ impl Journal {
             files.insert(id, file);
         }
         let link = self.compare_links(disk, &mut losses).await;
-        if let Some((newer, generation)) = self.lock().older_than.clone() {
+        if let Some((newer, generation)) = self.state.lock().older_than.clone() {
             // The id differs from that of each generation of a link.
             let id = Uuid((1 << 64 | u128::from(generation)).to_be_bytes());
             let loss = Loss::of(&newer, &Reading::nothing(Cause::OutdatedLogs));
@@ -176,7 +176,7 @@ impl Journal {
             entries.sort_by_key(|(entry, _)| entry.claim);
             names.contains(&**name) || self.awaits(name)
         });
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (state.old_files, state.old_entries) = (files, by_log);
         state.has_ends_in_doubt = names.contains(ENDS_IN_DOUBT) || !verdict.new.is_empty();
         state.has_holes = !losses.is_empty();
@@ -202,7 +202,7 @@ impl Journal {
         }
         let read = async {
             let stored = Position::read(disk, &self.home.position(id), id).await?;
-            let memory = self.lock().old_bytes_max.unwrap_or(OLD_BYTES_MAX);
+            let memory = self.state.lock().old_bytes_max.unwrap_or(OLD_BYTES_MAX);
             let memory = knob!("bytes of an old journal in memory": memory, 0..=2_000);
             let mut reading =
                 read_entries(disk, path, id, left.is_needed, stored.as_ref(), memory).await?;

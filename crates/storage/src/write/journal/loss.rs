@@ -78,7 +78,7 @@ pub(super) struct Verdict {
 pub async fn find_losses<D: Disk>(disk: &D, log_dir: &Path) -> Result<Vec<String>, StorageError> {
     let journal = Journal::new(log_dir, User::Check);
     journal.load(disk).await?;
-    let state = journal.lock();
+    let state = journal.state.lock();
     let mut lines = Vec::from_iter(state.new_losses.iter().map(Loss::describe));
     if !state.held.is_empty() {
         let because = match lines.iter().any(|it| it.starts_with(&state.held_for)) {
@@ -129,14 +129,14 @@ impl Journal {
         }
         sometimes!(Rare: "a held log follows its leader");
         release(disk, &dir).await?;
-        self.lock().held.remove(name);
+        self.state.lock().held.remove(name);
         self.wake.notify_one();
         Ok(true)
     }
 
     fn holds(&self, dir: &Path) -> bool {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        self.lock().held.contains(&*name)
+        self.state.lock().held.contains(&*name)
     }
 
     /// Fails if the log in `dir` must stay closed. The journal is loaded.
@@ -144,7 +144,7 @@ impl Journal {
         if !self.holds(dir) {
             return Ok(());
         }
-        let cause = self.lock().held_for.clone();
+        let cause = self.state.lock().held_for.clone();
         let reason = format!(
             "may lack its newest records, because {cause}; {}",
             self.advice()

@@ -47,10 +47,10 @@ mod writer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, OpenOptions, Wall};
+use env::{Disk, Mutex, OpenOptions, Wall};
 use tokio::sync::{Notify, OnceCell, oneshot};
 use types::{TopicPartition, Uuid, sometimes};
 
@@ -239,12 +239,12 @@ impl Journal {
 
     /// Whether an entry would probably be taken.
     pub(crate) fn is_open(&self) -> bool {
-        self.lock().limits.is_some()
+        self.state.lock().limits.is_some()
     }
 
     /// Whether logs should [defer](crate::write::deferred) their writes.
     pub(crate) fn is_busy(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         let is_much = |limits: Limits| state.recent_bytes.iter().any(|it| *it > limits.busy_bytes);
         state.limits.is_some_and(is_much)
     }
@@ -267,7 +267,7 @@ impl Journal {
         let header = entry.header(batch_bytes);
         let len = header.len() + batch_bytes;
         let written = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.recent_bytes[0] = state.recent_bytes[0].saturating_add(len);
             let unsettled = state.note(partition, files);
             unsettled.bytes += len;
@@ -300,7 +300,7 @@ impl Journal {
     }
 
     pub(crate) fn is_unsettled(&self, partition: TopicPartition) -> bool {
-        self.lock().unsettled.contains_key(&partition)
+        self.state.lock().unsettled.contains_key(&partition)
     }
 
     /// Settles with the claim of `files`, so that the same sync serves batches without an entry.
@@ -310,13 +310,13 @@ impl Journal {
         files: Arc<dyn LogFiles>,
     ) -> Result<(), Failure> {
         sometimes!(Uncommon: "a log settles with a sync that is too large for the journal");
-        self.lock().note(partition, files);
+        self.state.lock().note(partition, files);
         self.settle(partition).await
     }
 
     /// Makes the files of a log durable, so that it does not need its entries any more.
     pub(crate) async fn settle(&self, partition: TopicPartition) -> Result<(), Failure> {
-        let turn = self.lock().unsettled.get_mut(&partition).map(|it| {
+        let turn = self.state.lock().unsettled.get_mut(&partition).map(|it| {
             it.bytes = 0;
             it.turn.clone()
         });
@@ -327,7 +327,7 @@ impl Journal {
         }
         // The log can have settled meanwhile, and have new entries.
         let is_same = |it: &Unsettled| Arc::ptr_eq(&it.turn, &turn);
-        let files = match self.lock().unsettled.get(&partition) {
+        let files = match self.state.lock().unsettled.get(&partition) {
             Some(it) if is_same(it) => match &it.failed {
                 Some(cause) => return Err(Failure::after(cause)),
                 None => it.files.clone(),
@@ -337,7 +337,7 @@ impl Journal {
         *is_syncing = true;
         let synced = files.sync().await;
         *is_syncing = false;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(unsettled) = state.unsettled.get_mut(&partition).filter(|it| is_same(it)) {
             match &synced {
                 Ok(()) if Arc::ptr_eq(&unsettled.files, &files) => {
@@ -359,7 +359,7 @@ impl Journal {
     /// Begins the next second. Returns the logs that may have deferred writes, or `None` if the journal
     /// has been idle.
     fn next_second(&self) -> Option<Vec<(TopicPartition, Arc<dyn LogFiles>)>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let [last, before] = state.recent_bytes;
         state.recent_bytes = [0, last];
         let logs = state.unsettled.iter().filter(|(_, it)| it.failed.is_none());
@@ -369,14 +369,14 @@ impl Journal {
 
     /// The log with the most bytes of entries, if it is large.
     fn largest_log(&self) -> Option<TopicPartition> {
-        let state = self.lock();
+        let state = self.state.lock();
         let (log, it) = state.unsettled.iter().max_by_key(|(_, it)| it.bytes)?;
         state.is_large(it.bytes).then_some(*log)
     }
 
     /// Closes the files of the log in the directory `name`, and drops its old entries.
     pub(crate) fn forget(&self, partition: TopicPartition, name: &str) {
-        let _files = self.lock().unsettled.remove(&partition);
+        let _files = self.state.lock().unsettled.remove(&partition);
         self.drop_old_entries(name);
     }
 
@@ -392,7 +392,7 @@ impl Journal {
 
     /// Fails if the disk of the log directory was unmounted. Nothing may be written in its place.
     async fn check_mounted<D: Disk>(&self, disk: &D) -> io::Result<()> {
-        if !self.lock().has_owner {
+        if !self.state.lock().has_owner {
             return Ok(());
         }
         let owner = self.dir().join(META_PROPERTIES);
@@ -401,17 +401,13 @@ impl Journal {
 
     /// On a full disk, the journal gives its space back.
     pub(crate) fn set_disk_full(&self, is_full: bool) {
-        self.lock().is_disk_full = is_full;
+        self.state.lock().is_disk_full = is_full;
         self.wake.notify_one();
     }
 
     /// The logs that wait sync their own files, and so do later ones.
     fn refuse_entries(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (state.limits, state.queue) = Default::default();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

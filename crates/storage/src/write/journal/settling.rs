@@ -87,7 +87,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// with its next sync.
     pub(super) async fn settle_all(&self) -> bool {
         let head = self.space().head();
-        let logs: Vec<_> = self.journal.lock().unsettled.keys().copied().collect();
+        let logs = Vec::from_iter(self.journal.state.lock().unsettled.keys().copied());
         let mut is_settled = true;
         let mut rest = &logs[..];
         while !rest.is_empty() {

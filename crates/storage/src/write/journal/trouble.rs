@@ -14,7 +14,7 @@ pub struct Trouble {
 
 impl Journal {
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        let (state, dir) = (self.lock(), self.dir().display());
+        let (state, dir) = (self.state.lock(), self.dir().display());
         let mut troubles = Vec::new();
         let mut add = |what: String, next: &str, needs_replicas| {
             troubles.push(Trouble {

@@ -45,13 +45,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     pub(super) async fn mark(&self) -> Result<(), StorageError> {
         let (home, logs) = (&self.journal.home, self.journal.dir());
         if let Some(folder) = home.apart() {
-            let generation = self.journal.lock().generation + 1;
+            let generation = self.journal.state.lock().generation + 1;
             let link = Link {
                 folder: folder.into(),
                 generation,
             };
             (link.write(&self.disk, logs).await).map_err(StorageError::io(logs))?;
-            self.journal.lock().generation = generation;
+            self.journal.state.lock().generation = generation;
             let stored = self.unless_hung(link.write(&self.disk, folder)).await;
             stored.map_err(StorageError::io(folder))?;
         }
@@ -136,7 +136,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 if let Err(error) = self.check_file().await {
                     self.give_up_file(StorageError::io(&self.path())(error));
                 }
-                if self.journal.lock().unsettled.is_empty() {
+                if self.journal.state.lock().unsettled.is_empty() {
                     break;
                 }
             }
@@ -165,9 +165,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// The logs settle, and then sync their own files.
     pub(super) fn bypass(&self, why: Bypass) {
         let dir = self.journal.dir().display();
-        let is_new = self.journal.lock().bypass.replace(why.clone()).is_none();
+        let before = self.journal.state.lock().bypass.replace(why.clone());
         match why {
-            _ if !is_new => {}
+            _ if before.is_some() => {}
             Bypass::Failing(error) => {
                 tracing::warn!(event = "journal_paused", %dir, error,
                     "cannot use the journal: logs sync their own files for now, which is slower")
@@ -184,7 +184,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     pub(super) async fn wait_for_recovery(&self, has_file: bool) {
         self.pause(RETRY_MS).await;
         let is_due = {
-            let state = self.journal.lock();
+            let state = self.journal.state.lock();
             state.bypass.is_some() && !state.is_disk_full
         };
         if !is_due || has_file {
@@ -196,7 +196,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 self.bypass(Bypass::Slow);
             }
             Ok(_) => {
-                self.journal.lock().bypass = None;
+                self.journal.state.lock().bypass = None;
                 tracing::info!(dir = %self.journal.dir().display(),
                     "the logs use the journal again");
             }

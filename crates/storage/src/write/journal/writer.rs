@@ -6,11 +6,11 @@
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use std::{io, iter};
 
-use env::{Clock, Disk, Either, OpenMode, race};
+use env::{Clock, Disk, Either, Mutex, OpenMode, race};
 use futures_util::future;
 use tokio::sync::Notify;
 use types::{Mono, Uuid, knob, sometimes};
@@ -139,7 +139,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// Writes the entries that wait. Returns whether the journal takes more.
     async fn serve(&self, rings: &mut Option<Rings<D>>) -> bool {
         let entries = {
-            let mut state = self.journal.lock();
+            let mut state = self.journal.state.lock();
             let is_retired = rings.as_ref().is_some_and(|it| it.is_retired);
             let is_loaded = self.journal.loaded.initialized();
             if is_retired || state.is_disk_full || state.bypass.is_some() || !is_loaded {
@@ -174,7 +174,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// [next entries](super::successor).
     async fn answer(&self, entries: Vec<Queued>, took: Duration) {
         let is_worth_waiting =
-            took >= SLOW_GROUP && self.journal.lock().queued_bytes() <= SHORT_QUEUE_BYTES_MAX;
+            took >= SLOW_GROUP && self.journal.state.lock().queued_bytes() <= SHORT_QUEUE_BYTES_MAX;
         let mut successors = Vec::new();
         for entry in entries {
             let _ = entry.durable.send(());
@@ -318,7 +318,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// The device has just written so many bytes. Returns the time that it took.
     fn measure(&self, bytes: u64, began: Mono) -> Duration {
         let (gauge, now) = (&self.journal.gauge, self.clock.mono());
-        let mut device = self.device.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut device = self.device.lock();
         let (journal_bytes, segment_bytes) = gauge.note_written(bytes, device.is_saturated());
         let all_bytes = match self.journal.home.apart() {
             Some(_) => journal_bytes,
@@ -342,11 +342,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     pub(super) fn space(&self) -> MutexGuard<'_, Space> {
-        self.space.lock().unwrap_or_else(PoisonError::into_inner)
+        self.space.lock()
     }
 
     pub(super) fn watched(&self) -> MutexGuard<'_, Watched> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watched.lock()
     }
 
     /// `None` if the journal is off.
