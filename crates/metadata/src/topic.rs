@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use protocol::{PartitionChangeRecord, PartitionRecord, Str};
-use types::{
-    BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, SharedMap, TopicPartition, Uuid,
-};
+use types::{BrokerId, LeaderEpoch, PartitionEpoch, SharedMap, TopicPartition, Uuid};
 
 use crate::bucket::Head;
 use crate::configs::topic::TopicConfig;
@@ -31,10 +29,7 @@ impl TopicImage {
     /// The id of a partition. The partition need not exist.
     #[must_use]
     pub fn id_of(&self, index: i32) -> TopicPartition {
-        TopicPartition {
-            topic_id: self.id,
-            partition: PartitionIndex(index),
-        }
+        TopicPartition::new(self.id, index)
     }
 
     /// The size of its records in the bucket.

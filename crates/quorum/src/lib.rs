@@ -75,9 +75,7 @@ use storage::error::{ReadError, StorageError};
 use storage::log::Log;
 use storage::log::driver::{Done, RETRY_MS, next_job};
 use tokio::sync::Notify;
-use types::{
-    BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, knob,
-};
+use types::{BrokerId, ErrorCode, Mono, NextOffset, Now, TopicPartition, Uuid, knob};
 
 use self::checkpoint::Snapshot;
 use self::committed::CommittedFile;
@@ -103,10 +101,7 @@ pub use self::repair::{METADATA_REPAIR, repair_metadata, verify_metadata};
 pub use self::sample::{QuorumCounts, QuorumSample};
 pub use self::transfer::{PIECE_BYTES_MAX, read_piece};
 
-pub const METADATA_PARTITION: TopicPartition = TopicPartition {
-    topic_id: Uuid::METADATA_TOPIC,
-    partition: PartitionIndex(0),
-};
+pub const METADATA_PARTITION: TopicPartition = TopicPartition::new(Uuid::METADATA_TOPIC, 0);
 
 /// How long a leader that stops tries to tell the other voters.
 const RESIGN_MS: i64 = 200;

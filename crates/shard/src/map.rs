@@ -53,7 +53,7 @@ pub fn place_among(partition: &TopicPartition, places: usize) -> usize {
 mod tests {
     use std::collections::BTreeSet;
 
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
@@ -67,12 +67,10 @@ mod tests {
             map.fix(|| brokers + 1);
             for first in 0..brokers {
                 let led = (first..).step_by(brokers).take(shards);
-                let used = BTreeSet::from_iter(led.map(|index| {
-                    map.shard_of(&TopicPartition {
-                        topic_id: Uuid([7; 16]),
-                        partition: PartitionIndex(index as i32),
-                    })
-                }));
+                let used =
+                    BTreeSet::from_iter(led.map(|index| {
+                        map.shard_of(&TopicPartition::new(Uuid([7; 16]), index as i32))
+                    }));
                 assert_eq!(used.len(), shards, "{brokers} brokers");
             }
         }

@@ -148,7 +148,7 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
@@ -160,10 +160,7 @@ mod tests {
     }
 
     fn partition(index: i32) -> TopicPartition {
-        TopicPartition {
-            topic_id: Uuid([1; 16]),
-            partition: PartitionIndex(index),
-        }
+        TopicPartition::new(Uuid([1; 16]), index)
     }
 
     #[test]

@@ -15,7 +15,7 @@
 use std::fmt;
 
 use metadata::bucket::ObjectId;
-use types::{BrokerId, NextOffset, PartitionIndex, TopicPartition, Uuid, Wall};
+use types::{BrokerId, NextOffset, TopicPartition, Uuid, Wall};
 
 /// All keys of Ottla begin with this.
 pub const PREFIX: &str = "ottla-";
@@ -54,10 +54,7 @@ impl ObjectKey {
     #[must_use]
     pub fn shared(id: ObjectId) -> ObjectKey {
         ObjectKey {
-            partition: TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(0),
-            },
+            partition: TopicPartition::new(Uuid::ZERO, 0),
             id,
             kind: Kind::Shared,
         }
@@ -259,10 +256,7 @@ impl Key {
                 let (topic_id, index) = partition.split_once('-')?;
                 let stamp = stamp.parse().ok()?;
                 Key::Object(ObjectKey {
-                    partition: TopicPartition {
-                        topic_id: parse_hex(topic_id)?,
-                        partition: PartitionIndex(index.parse().ok()?),
-                    },
+                    partition: TopicPartition::new(parse_hex(topic_id)?, index.parse().ok()?),
                     id: ObjectId {
                         space,
                         stamp,

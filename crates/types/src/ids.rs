@@ -112,6 +112,16 @@ pub struct TopicPartition {
     pub partition: PartitionIndex,
 }
 
+impl TopicPartition {
+    #[must_use]
+    pub const fn new(topic_id: Uuid, index: i32) -> TopicPartition {
+        TopicPartition {
+            topic_id,
+            partition: PartitionIndex(index),
+        }
+    }
+}
+
 /// As in Java, the four spare bits of the last character can have any value.
 const BASE64_URL: GeneralPurpose =
     GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));

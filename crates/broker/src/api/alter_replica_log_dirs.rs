@@ -8,7 +8,7 @@ use protocol::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use protocol::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
-use types::{ErrorCode, PartitionIndex, TopicPartition};
+use types::{ErrorCode, TopicPartition};
 
 use super::Call;
 use crate::cluster::log_dirs::assignments::hosted;
@@ -65,10 +65,7 @@ fn start<E: Env>(
     let to = to.ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
     // After this error Kafka's tool asks again, because a reassignment may bring the replica.
     let absent = ErrorCode::REPLICA_NOT_AVAILABLE;
-    let partition = TopicPartition {
-        topic_id: image.topic(topic).ok_or(absent)?.id,
-        partition: PartitionIndex(index),
-    };
+    let partition = TopicPartition::new(image.topic(topic).ok_or(absent)?.id, index);
     hosted(&image, partition).ok_or(absent)?;
     // A new replica has no directory yet.
     let from = placement.dir_of(partition);

@@ -6,7 +6,7 @@ use protocol::delete_records_response::{DeleteRecordsPartitionResult, DeleteReco
 use protocol::{DeleteRecordsRequest, DeleteRecordsResponse};
 use shard::{DeleteRecords, ShardMessage};
 use tokio::sync::oneshot;
-use types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
+use types::{ErrorCode, Offset, TopicPartition};
 
 use super::Call;
 use crate::guard::{Delete, needs, with_partition};
@@ -43,10 +43,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequ
                 Ok(found) => {
                     let (reply, answer) = oneshot::channel();
                     orders.push(DeleteRecords {
-                        partition: TopicPartition {
-                            topic_id: found.id,
-                            partition: PartitionIndex(index),
-                        },
+                        partition: TopicPartition::new(found.id, index),
                         before: Offset(partition.offset),
                         timeout_ms: request.timeout_ms,
                         reply,

@@ -6,7 +6,7 @@ use env::Env;
 use protocol::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 use shard::ShardMessage;
-use types::{ErrorCode, PartitionIndex, TopicPartition};
+use types::{ErrorCode, TopicPartition};
 
 use super::Call;
 use super::ask_owners::ask_owners;
@@ -54,10 +54,7 @@ pub(crate) async fn handle<E: Env>(
             };
             match with_partition(found, index) {
                 Ok(found) => {
-                    let partition = TopicPartition {
-                        topic_id: found.id,
-                        partition: PartitionIndex(index),
-                    };
+                    let partition = TopicPartition::new(found.id, index);
                     let place = (response.topics.len(), out.partitions.len());
                     places.entry(partition).or_default().push(place);
                 }

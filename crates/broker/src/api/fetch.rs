@@ -21,9 +21,7 @@ use rand_core::Rng;
 use security::quota;
 use shard::{FetchAnswer, FetchPartition, Isolation, NextTurn, Read, Requester};
 use tokio::sync::oneshot;
-use types::{
-    BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionIndex, TopicPartition, Uuid,
-};
+use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, Uuid};
 
 use self::long_poll::Poll;
 use super::leader_hints::LeaderHints;
@@ -263,10 +261,7 @@ fn for_shard(wanted: &Wanted, index: usize, topic_id: Uuid) -> FetchPartition {
     FetchPartition {
         index,
         number: wanted.number,
-        partition: TopicPartition {
-            topic_id,
-            partition: PartitionIndex(wanted.partition),
-        },
+        partition: TopicPartition::new(topic_id, wanted.partition),
         offset: Offset(wanted.fetch_offset),
         bytes_max: usize::try_from(wanted.bytes_max).unwrap_or(0),
         current_leader_epoch: epoch_if_known(wanted.current_leader_epoch),
@@ -286,10 +281,7 @@ impl<E: Env> Poll<E> {
         } else {
             image.topic(&wanted.topic)
         };
-        topic.map(|topic| TopicPartition {
-            topic_id: topic.id,
-            partition: PartitionIndex(wanted.partition),
-        })
+        topic.map(|topic| TopicPartition::new(topic.id, wanted.partition))
     }
 
     /// A replaced leader would make a consumer reset an offset that its successor has.

@@ -14,7 +14,7 @@ use protocol::{ListOffsetsRequest, ListOffsetsResponse};
 use shard::{
     FoundOffset, Isolation, OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage,
 };
-use types::{ErrorCode, LeaderEpoch, PartitionIndex, TimestampMs, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, TimestampMs, TopicPartition};
 
 use super::ask_owners::{Asked, ask_owners};
 use super::{Call, epoch_if_known};
@@ -75,10 +75,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             } else if let (Ok(found), Some(spec)) = (found, spec) {
                 queries.push(OffsetQuery {
                     index: places.len(),
-                    partition: TopicPartition {
-                        topic_id: found.id,
-                        partition: PartitionIndex(index),
-                    },
+                    partition: TopicPartition::new(found.id, index),
                     spec,
                     isolation,
                     current_leader_epoch: epoch_if_known(partition.current_leader_epoch),

@@ -4,7 +4,7 @@ use env::Env;
 use protocol::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use protocol::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use shard::{EpochQuery, ShardMessage};
-use types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, TopicPartition};
 
 use super::ask_owners::ask_owners;
 use super::{Call, epoch_if_known};
@@ -50,10 +50,7 @@ pub(crate) async fn handle<E: Env>(
                 Ok(found) => {
                     queries.push(EpochQuery {
                         index: places.len(),
-                        partition: TopicPartition {
-                            topic_id: found.id,
-                            partition: PartitionIndex(partition.partition),
-                        },
+                        partition: TopicPartition::new(found.id, partition.partition),
                         current_leader_epoch: epoch,
                         leader_epoch: LeaderEpoch(partition.leader_epoch),
                     });

@@ -18,7 +18,7 @@ use share::ShareKey;
 use share::coordinator::Summarize;
 use share::partition::{Acknowledgements, InFlight, Refusal, Selection};
 use share::session::{FINAL_EPOCH, Member};
-use types::{ErrorCode, PartitionIndex, TopicPartition};
+use types::{ErrorCode, TopicPartition};
 
 use super::Call;
 use super::leader_hints::LeaderHints;
@@ -59,10 +59,7 @@ pub(crate) async fn handle<E: Env>(
     for topic in &request.topics {
         let found = call.access.topic_by_id(right, &image, topic.topic_id);
         let partitions = topic.partitions.iter().map(|data| {
-            let partition = TopicPartition {
-                topic_id: topic.topic_id,
-                partition: PartitionIndex(data.partition_index),
-            };
+            let partition = TopicPartition::new(topic.topic_id, data.partition_index);
             let found = match named.insert(partition) {
                 true => found,
                 false => Err(ErrorCode::INVALID_REQUEST),

@@ -18,7 +18,7 @@ use protocol::{ShareFetchRequest, ShareFetchResponse, Str};
 use security::quota;
 use share::partition::{Acknowledgements, Demand, Refusal};
 use share::session::{FINAL_EPOCH, INITIAL_EPOCH, Member};
-use types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Uuid};
+use types::{ErrorCode, Offset, TopicPartition};
 
 use self::long_poll::Poll;
 use super::Call;
@@ -144,12 +144,12 @@ fn begin<E: Env>(
     };
     for topic in &request.topics {
         for data in &topic.partitions {
-            session.add(partition(topic.topic_id, data.partition_index));
+            session.add(TopicPartition::new(topic.topic_id, data.partition_index));
         }
     }
     for topic in &request.forgotten_topics_data {
         for index in &topic.partitions {
-            session.forget(&partition(topic.topic_id, *index));
+            session.forget(&TopicPartition::new(topic.topic_id, *index));
         }
     }
     let partitions = session.partitions();
@@ -221,7 +221,7 @@ fn acknowledge<E: Env>(
                 }
                 Ok(Message::Acknowledge(member.member_id.clone(), all, reply))
             };
-            let partition = partition(topic.topic_id, data.partition_index);
+            let partition = TopicPartition::new(topic.topic_id, data.partition_index);
             asked.push((
                 partition,
                 ask(call, image, member, found, partition, message),
@@ -306,12 +306,5 @@ fn respond<E: Env>(
         responses: topics.into_iter().map(topic).collect(),
         node_endpoints: nodes.collect(),
         ..Default::default()
-    }
-}
-
-fn partition(topic_id: Uuid, index: i32) -> TopicPartition {
-    TopicPartition {
-        topic_id,
-        partition: PartitionIndex(index),
     }
 }

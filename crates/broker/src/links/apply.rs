@@ -11,7 +11,7 @@ use protocol::ottla_apply_link_request::{AppliedGroup, AppliedOffset, AppliedPar
 use protocol::{OffsetCommitRequest, OttlaApplyLinkRequest, OttlaApplyLinkResponse};
 use shard::{CopyOrder, DeleteRecords, ShardMessage};
 use tokio::sync::oneshot;
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionIndex, TopicPartition, Uuid};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, Uuid};
 
 use super::{LinkHost, Links};
 use crate::coordinators::{Origin, partition_of};
@@ -47,10 +47,7 @@ impl<E: Env> Links<E> {
         link: Uuid,
         wanted: &AppliedPartition,
     ) -> Result<(), ErrorCode> {
-        let partition = TopicPartition {
-            topic_id: wanted.topic_id,
-            partition: PartitionIndex(wanted.partition),
-        };
+        let partition = TopicPartition::new(wanted.topic_id, wanted.partition);
         if wanted.log_start < 0 {
             return self.check_unused(partition).await;
         }

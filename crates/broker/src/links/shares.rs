@@ -16,18 +16,11 @@ use protocol::ottla_apply_link_request::AppliedOffset;
 use protocol::{AlterShareGroupOffsetsRequest, Str};
 use share::ShareKey;
 use share::coordinator::{NO_START, Summarize};
-use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use types::{ErrorCode, TopicPartition};
 
 use super::Links;
 use crate::coordinators::{Origin, partition_of};
 use crate::share::state;
-
-fn partition(topic_id: Uuid, index: i32) -> TopicPartition {
-    TopicPartition {
-        topic_id,
-        partition: PartitionIndex(index),
-    }
-}
 
 impl<E: Env> Links<E> {
     /// Nothing, if it is no share group.
@@ -50,9 +43,11 @@ impl<E: Env> Links<E> {
         let ids = topics
             .into_iter()
             .filter(|(id, _)| image.topic_by_id(*id).is_some());
-        let ids = Vec::from_iter(
-            ids.flat_map(|(id, indexes)| indexes.into_iter().map(move |it| partition(id, it))),
-        );
+        let ids = Vec::from_iter(ids.flat_map(|(id, indexes)| {
+            indexes
+                .into_iter()
+                .map(move |it| TopicPartition::new(id, it))
+        }));
         let summaries = ids.iter().map(|&partition| {
             let key = ShareKey {
                 group_id: group.clone(),
@@ -80,7 +75,7 @@ impl<E: Env> Links<E> {
             BTreeMap::<_, Vec<_>>::new(),
         );
         for it in wanted.iter().filter(|it| it.offset >= 0) {
-            let old = starts.get(&partition(it.topic_id, it.partition));
+            let old = starts.get(&TopicPartition::new(it.topic_id, it.partition));
             if old.is_none_or(|old| {
                 *old != it.offset && matches!(step, GroupStep::Follow | GroupStep::Finish)
             }) {

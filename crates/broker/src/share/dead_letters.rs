@@ -23,10 +23,7 @@ use shard::{Isolation, Produce, ShardMessage, Unsynced, policy};
 use share::partition::{DeadLetter, whole_batches};
 use share::{Cause, ShareKey};
 use tokio::sync::{Semaphore, oneshot};
-use types::{
-    BrokerId, ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, Uuid,
-    knob,
-};
+use types::{BrokerId, ErrorCode, NextOffset, Offset, TimestampMs, TopicPartition, Uuid, knob};
 
 use super::log::{Found, Log, READ_BYTES};
 use super::settings::GroupSettings;
@@ -344,10 +341,7 @@ async fn append_here<E: Env>(
     index: i32,
     batch: Bytes,
 ) -> Result<(), String> {
-    let partition = TopicPartition {
-        topic_id: topic.id,
-        partition: PartitionIndex(index),
-    };
+    let partition = TopicPartition::new(topic.id, index);
     if services.shards.logs.placement().is_full(partition) {
         return Err("the disk is nearly full".to_owned());
     }
@@ -401,10 +395,7 @@ mod tests {
         }
         let batches = whole_batches(&[log.build()]);
         let write = |offsets| {
-            let partition = TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(0),
-            };
+            let partition = TopicPartition::new(Uuid::ZERO, 0);
             let group_id = Str::from_static("g");
             let mut writer = Writer {
                 key: ShareKey {

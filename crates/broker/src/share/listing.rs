@@ -14,7 +14,7 @@ use protocol::read_share_group_state_summary_response::OttlaSharePartition;
 use protocol::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 use share::ShareKey;
 use share::coordinator::{List, Listed, ShareCoordinator};
-use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionIndex, TopicPartition};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, TopicPartition};
 
 use crate::coordinators::{Coordinators, Origin};
 
@@ -67,10 +67,7 @@ pub(super) async fn ask_all<E: Env>(
     let listed = |row: OttlaSharePartition| Listed {
         key: ShareKey {
             group_id: row.group_id.detached(),
-            partition: TopicPartition {
-                topic_id: row.topic_id,
-                partition: PartitionIndex(row.partition),
-            },
+            partition: TopicPartition::new(row.topic_id, row.partition),
         },
         state_epoch: row.state_epoch,
         start_offset: Offset(row.start_offset),

@@ -12,7 +12,7 @@ use share::ShareKey;
 use share::session::{Member, Sessions};
 use state_machine::Need;
 use tokio::sync::{Semaphore, mpsc};
-use types::{PartitionIndex, TopicPartition, Uuid, knob};
+use types::{TopicPartition, Uuid, knob};
 
 use super::delivery::{self, Message};
 use crate::share::services::ShareServices;
@@ -141,10 +141,7 @@ impl Registry {
         self.sessions.close(member);
         let first = ShareKey {
             group_id: member.group_id.clone(),
-            partition: TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(0),
-            },
+            partition: TopicPartition::new(Uuid::ZERO, 0),
         };
         let tasks = self.tasks.range(first..);
         for (_, task) in tasks.take_while(|(key, _)| key.group_id == member.group_id) {

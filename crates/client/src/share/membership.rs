@@ -5,7 +5,7 @@ use std::sync::Arc;
 use env::{Clock, Entropy, Env, Spawner, Task, watch};
 use protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 use rand_core::Rng;
-use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use types::{ErrorCode, TopicPartition, Uuid};
 
 use crate::any_env::{AnyEnv, AnyTask};
 use crate::cluster::{Cluster, CoordinatorKind, Repeat};
@@ -94,10 +94,10 @@ async fn run(
                 (has_joined, request.member_epoch) = (true, response.member_epoch);
                 if let Some(new) = response.assignment {
                     let partitions = new.topic_partitions.iter().flat_map(|topic| {
-                        topic.partitions.iter().map(|index| TopicPartition {
-                            topic_id: topic.topic_id,
-                            partition: PartitionIndex(*index),
-                        })
+                        topic
+                            .partitions
+                            .iter()
+                            .map(|index| TopicPartition::new(topic.topic_id, *index))
                     });
                     drop(assignment.send_replace(Ok(partitions.collect())));
                 }

@@ -9,7 +9,7 @@ use protocol::{
     OttlaLinkedTopicRecord, OttlaNoteLinkRequest, OttlaNoteLinkResponse, Str,
 };
 use security::acl::Resource;
-use types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, TopicPartition};
 
 use super::{rights, switch};
 use crate::Controller;
@@ -115,10 +115,7 @@ fn step(link: &Link, record: &OttlaLinkedTopicRecord, draft: &mut Draft) -> Resu
 }
 
 fn progress(link: &Link, record: &OttlaLinkedPartitionRecord, draft: &mut Draft) {
-    let id = TopicPartition {
-        topic_id: record.topic_id,
-        partition: PartitionIndex(record.partition_id),
-    };
+    let id = TopicPartition::new(record.topic_id, record.partition_id);
     let Some(partition) = draft.image().registration(id) else {
         return;
     };

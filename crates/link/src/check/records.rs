@@ -6,7 +6,7 @@ use bytes::Bytes;
 use protocol::ottla_inspect_link_request::InspectedRange;
 use protocol::ottla_inspect_link_response::RangeResult;
 use records::{Batch, BatchError, Batches, Record};
-use types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
+use types::{ErrorCode, Offset, TopicPartition};
 
 use super::Findings;
 use crate::site::Site;
@@ -75,10 +75,7 @@ async fn step(
     compacts: bool,
     result: &mut RangeResult,
 ) -> Result<Option<i64>, String> {
-    let id = TopicPartition {
-        topic_id: range.topic_id,
-        partition: PartitionIndex(range.partition),
-    };
+    let id = TopicPartition::new(range.topic_id, range.partition);
     let own = site.host.read(id, Offset(result.next), READ_BYTES).await;
     let own = whole(own.map_err(|error| format!("this cluster cannot read it ({error})"))?);
     let Some((first, last)) = own.first().zip(own.last()) else {

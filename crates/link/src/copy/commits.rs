@@ -6,7 +6,7 @@ use protocol::OttlaInspectLinkResponse;
 use protocol::ottla_inspect_link_request::InspectedRange;
 use protocol::ottla_inspect_link_response::{FoundCommit, RangeResult};
 use records::{Batch, Batches, ControlRecord, TransactionResult};
-use types::{ErrorCode, Mono, NextOffset, Offset, PartitionIndex, ProducerId, TopicPartition};
+use types::{ErrorCode, Mono, NextOffset, Offset, ProducerId, TopicPartition};
 
 use crate::site::Site;
 
@@ -238,10 +238,7 @@ pub(crate) async fn answer(
             response.ranges.push(known);
             continue;
         }
-        let id = TopicPartition {
-            topic_id: range.topic_id,
-            partition: PartitionIndex(range.partition),
-        };
+        let id = TopicPartition::new(range.topic_id, range.partition);
         let (mut scanner, mut commits) = (Scanner::default(), Vec::new());
         let take = |batch: &Batch| {
             commits.extend(scanner.take(batch));

@@ -38,7 +38,7 @@ use protocol::ottla_describe_links_response::LinkReport;
 use protocol::ottla_inspect_link_request::InspectedRange;
 use protocol::ottla_inspect_link_response::RangeResult;
 use tokio::sync::mpsc;
-use types::{LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
+use types::{LeaderEpoch, TopicPartition, Uuid};
 
 use self::forward::Forwarder;
 use self::partition::Leader;
@@ -140,10 +140,7 @@ impl Copier {
 
     /// The commits in this range, if the leader remembers them all.
     pub fn recall(&self, range: &InspectedRange) -> Option<RangeResult> {
-        let id = TopicPartition {
-            topic_id: range.topic_id,
-            partition: PartitionIndex(range.partition),
-        };
+        let id = TopicPartition::new(range.topic_id, range.partition);
         self.copies.get(&id)?.copy.status.commits().recall(range)
     }
 

@@ -10,7 +10,7 @@ use protocol::ottla_describe_links_response::PartitionReport;
 use protocol::ottla_inspect_link_request::InspectedRange;
 use protocol::ottla_inspect_link_response::RangeResult;
 use protocol::{OttlaApplyLinkRequest, OttlaInspectLinkRequest, Str};
-use types::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicPartition};
+use types::{BrokerId, ErrorCode, Offset, TopicPartition};
 
 use super::groups::SourceGroup;
 use crate::site::Site;
@@ -48,10 +48,7 @@ pub(super) async fn survey(site: &Site) -> Survey {
     for link in links.filter(|it| it.link_id == site.link) {
         survey.waiting_groups.extend(link.waiting_groups);
         for report in link.partitions {
-            let id = TopicPartition {
-                topic_id: report.topic_id,
-                partition: PartitionIndex(report.partition),
-            };
+            let id = TopicPartition::new(report.topic_id, report.partition);
             if survey
                 .partitions
                 .get(&id)

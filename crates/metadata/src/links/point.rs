@@ -6,7 +6,7 @@
 
 use protocol::ottla_link_point_record::{SettledEnd, SettledOffset, SourcePosition};
 use protocol::{OttlaLinkPointRecord, Str};
-use types::{NextOffset, Offset, PartitionIndex, SharedMap, TopicPartition, Uuid};
+use types::{NextOffset, Offset, SharedMap, TopicPartition, Uuid};
 
 /// The most entries in one record of a snapshot.
 const ENTRIES_MAX: usize = 100;
@@ -24,13 +24,6 @@ pub struct Point {
     pub positions: SharedMap<i32, Offset>,
 }
 
-fn partition(topic_id: Uuid, index: i32) -> TopicPartition {
-    TopicPartition {
-        topic_id,
-        partition: PartitionIndex(index),
-    }
-}
-
 impl Point {
     pub fn offsets_of<'a>(
         &'a self,
@@ -45,10 +38,16 @@ impl Point {
     pub fn with(mut self, record: &OttlaLinkPointRecord) -> Point {
         (self.number, self.doubt) = (record.number, record.doubt.detached());
         for it in &record.ends {
-            (self.ends).insert(partition(it.topic_id, it.partition), NextOffset(it.end));
+            (self.ends).insert(
+                TopicPartition::new(it.topic_id, it.partition),
+                NextOffset(it.end),
+            );
         }
         for it in &record.offsets {
-            let key = (it.group_id.detached(), partition(it.topic_id, it.partition));
+            let key = (
+                it.group_id.detached(),
+                TopicPartition::new(it.topic_id, it.partition),
+            );
             match it.offset {
                 ..0 => self.offsets.remove(&key),
                 offset => (self.offsets).insert(key, (Offset(offset), it.metadata.detached())),

@@ -6,7 +6,7 @@ use metadata::Image;
 use metadata::links::{ItemKind, ItemState, Phase};
 use protocol::ottla_describe_links_response::{LinkReport, PartitionReport};
 use text::prometheus::{Labels, Text};
-use types::{PartitionIndex, TopicPartition};
+use types::TopicPartition;
 
 const STATES: [&str; 4] = ["current", "behind", "failing", "stopped"];
 
@@ -88,10 +88,7 @@ fn name_of(image: &Image, report: &LinkReport) -> Option<protocol::Str> {
 }
 
 fn state(image: &Image, report: &PartitionReport) -> &'static str {
-    let id = TopicPartition {
-        topic_id: report.topic_id,
-        partition: PartitionIndex(report.partition),
-    };
+    let id = TopicPartition::new(report.topic_id, report.partition);
     match image.registration(id).and_then(|it| it.copy()) {
         Some(linked) if !linked.progress.stopped.is_empty() && !linked.topic.is_gone => "stopped",
         _ if !report.problem.is_empty() || !report.refusal.is_empty() => "failing",

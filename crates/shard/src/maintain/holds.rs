@@ -136,16 +136,13 @@ impl Holds {
 
 #[cfg(test)]
 mod tests {
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
     #[test]
     fn slow_progress_does_not_hold_retention_for_ever() {
-        let id = TopicPartition {
-            topic_id: Uuid::ZERO,
-            partition: PartitionIndex(0),
-        };
+        let id = TopicPartition::new(Uuid::ZERO, 0);
         let (holds, wanted) = (Holds::default(), Offset(1_000_000));
         let waits = |second: &i64| {
             let now = Mono(0).after_ms(1_000 * second);

@@ -380,7 +380,7 @@ fn assignment(
 
 #[cfg(test)]
 mod tests {
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
@@ -392,10 +392,7 @@ mod tests {
                 segment_jitter_ms,
                 ..TopicConfig::default()
             };
-            let id = |index| TopicPartition {
-                topic_id: Uuid([7; 16]),
-                partition: PartitionIndex(index),
-            };
+            let id = |index| TopicPartition::new(Uuid([7; 16]), index);
             let mut ages = Vec::from_iter((0..10).map(|it| segment_ms(id(it), &config)));
             ages.sort_unstable();
             ages

@@ -78,15 +78,12 @@ impl Tails {
 
 #[cfg(test)]
 mod tests {
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
     fn log(number: i32) -> TopicPartition {
-        TopicPartition {
-            topic_id: Uuid::ZERO,
-            partition: PartitionIndex(number),
-        }
+        TopicPartition::new(Uuid::ZERO, number)
     }
 
     /// Each of `writes` adds 10 bytes to a log. Returns what the logs keep.

@@ -108,17 +108,14 @@ impl Turns {
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
     /// Each read has one byte. Returns the partitions of this turn and of the next one.
     fn fetch(turns: &mut Turns, partitions: &[i32], turn_bytes: usize) -> [Vec<i32>; 2] {
         let reads = partitions.iter().map(|index| FileRead {
-            partition: TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(*index),
-            },
+            partition: TopicPartition::new(Uuid::ZERO, *index),
             bytes: 1,
             is_first: *index == partitions[0],
         });

@@ -6,7 +6,7 @@ use protocol::{
     ShareUpdateValue,
 };
 use state_machine::{KeyValue, LogRecord, RecordError};
-use types::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicPartition};
+use types::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 
 use super::{Progress, Snapshot};
 use crate::state::ShareKey;
@@ -35,10 +35,7 @@ macro_rules! convert {
     (key $key:expr) => {
         ShareKey {
             group_id: $key.group_id.detached(),
-            partition: TopicPartition {
-                topic_id: $key.topic_id,
-                partition: PartitionIndex($key.partition),
-            },
+            partition: TopicPartition::new($key.topic_id, $key.partition),
         }
     };
     (progress $value:expr) => {

@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut};
 use env::{Disk, Mutex};
 use partition::Tip;
 use tokio::sync::Notify;
-use types::{LeaderEpoch, NextOffset, PartitionIndex, TopicPartition, Uuid};
+use types::{LeaderEpoch, NextOffset, TopicPartition, Uuid};
 
 use crate::dirs::logs::Logs;
 use crate::format::{files, names};
@@ -92,10 +92,7 @@ fn decode(bytes: &[u8]) -> Option<Rows> {
     let (body, crc) = bytes.split_last_chunk()?;
     let rows = body.strip_prefix(&[VERSION])?;
     let row = |mut row: &[u8]| {
-        let id = TopicPartition {
-            topic_id: Uuid(row.get_u128().to_be_bytes()),
-            partition: PartitionIndex(row.get_i32()),
-        };
+        let id = TopicPartition::new(Uuid(row.get_u128().to_be_bytes()), row.get_i32());
         let tip = Tip {
             epoch: LeaderEpoch(row.get_i32()),
             end: NextOffset(row.get_i64()),
@@ -113,10 +110,7 @@ mod tests {
 
     #[test]
     fn only_an_intact_file_has_rows() {
-        let id = TopicPartition {
-            topic_id: Uuid(std::array::from_fn(|at| at as u8)),
-            partition: PartitionIndex(3),
-        };
+        let id = TopicPartition::new(Uuid(std::array::from_fn(|at| at as u8)), 3);
         let tip = Tip {
             epoch: LeaderEpoch(7),
             end: NextOffset(1 << 40),

@@ -14,7 +14,7 @@ pub mod trailer;
 use bytes::{Buf, BufMut, Bytes};
 use partition::EpochEntry;
 use protocol::Str;
-use types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
+use types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
 pub use chunk::{Block, BlockEntry, Chunk, ChunkBuilder, Footer, filler};
 pub use label::Label;
@@ -95,10 +95,7 @@ impl Cursor {
     }
 
     fn partition(&mut self) -> Option<TopicPartition> {
-        Some(TopicPartition {
-            topic_id: Uuid(self.array()?),
-            partition: PartitionIndex(self.i32()?),
-        })
+        Some(TopicPartition::new(Uuid(self.array()?), self.i32()?))
     }
 
     fn text(&mut self) -> Option<Str> {

@@ -77,10 +77,7 @@ pub(super) fn admit<E: Env>(
         );
     }
     let topic = with_partition(topic, index)?;
-    let partition = TopicPartition {
-        topic_id: topic.id,
-        partition: PartitionIndex(index),
-    };
+    let partition = TopicPartition::new(topic.id, index);
     if acks.is_none() {
         return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
     }

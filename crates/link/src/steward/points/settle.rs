@@ -133,15 +133,12 @@ pub(super) fn cuts(
 
 #[cfg(test)]
 mod tests {
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
     fn id(index: i32) -> TopicPartition {
-        TopicPartition {
-            topic_id: Uuid::ZERO,
-            partition: PartitionIndex(index),
-        }
+        TopicPartition::new(Uuid::ZERO, index)
     }
 
     /// Each marker is a producer, a time and an offset. Its transaction has the record before it.

@@ -103,15 +103,12 @@ impl Line {
 
 #[cfg(test)]
 mod tests {
-    use types::{PartitionIndex, Uuid};
+    use types::Uuid;
 
     use super::*;
 
     fn log(index: i32) -> TopicPartition {
-        TopicPartition {
-            topic_id: Uuid::ZERO,
-            partition: PartitionIndex(index),
-        }
+        TopicPartition::new(Uuid::ZERO, index)
     }
 
     #[test]
