@@ -1,4 +1,4 @@
-//! All messages of Kafka's protocol, generated from schemas.
+//! The messages of Kafka's protocol and the records of its internal logs, generated from schemas.
 //!
 //! `schemas/` lists the fields of each message and their versions. `cargo xtask codegen` generates
 //! [`messages`] from them, with one module per message. The main structs are also available here:

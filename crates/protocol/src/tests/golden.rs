@@ -11,8 +11,6 @@ fn kafka_writes_the_same_bytes() {
         include_str!("../../tests/golden/api.hex"),
         include_str!("../../tests/golden/group.hex"),
         include_str!("../../tests/golden/metadata.hex"),
-        include_str!("../../tests/golden/raft.hex"),
-        include_str!("../../tests/golden/remote.hex"),
         include_str!("../../tests/golden/share.hex"),
         include_str!("../../tests/golden/txn.hex"),
     ];

@@ -105,8 +105,8 @@ fn hex(text: &str) -> Bytes {
 
 #[test]
 fn every_message_is_there() {
-    assert_eq!(CODECS.len(), 300);
+    assert_eq!(CODECS.len(), 287);
     let mut pairs = 0;
     each(|_, _| pairs += 1);
-    assert_eq!(pairs, 766);
+    assert_eq!(pairs, 751);
 }

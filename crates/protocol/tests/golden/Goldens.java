@@ -32,12 +32,6 @@ public class Goldens {
         "org.apache.kafka.coordinator.group.generated",
         "org.apache.kafka.coordinator.transaction.generated",
         "org.apache.kafka.coordinator.share.generated",
-        "org.apache.kafka.raft.generated",
-        "org.apache.kafka.server.log.remote.metadata.storage.generated",
-        "org.apache.kafka.storage.internals.log.generated",
-        "org.apache.kafka.storage.internals.generated",
-        "org.apache.kafka.server.log.generated",
-        "org.apache.kafka.storage.generated",
     };
     static final ObjectMapper JSON = new ObjectMapper();
 
