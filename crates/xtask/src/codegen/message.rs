@@ -362,50 +362,28 @@ impl StructGenerator<'_> {
         })
     }
 
+    /// The fields of a struct are evaluated in the order written, which is that of the schema.
     fn decode(&self) -> Result<String> {
-        let mut out = String::new();
-        let context = self.this.versions;
+        let mut fields = String::new();
         for field in &self.this.fields {
-            let ident = field.local();
-            if field.tag.is_some() {
-                let _ = writeln!(out, "let mut {ident} = {};", field.default_rust()?);
-                continue;
-            }
-            let value = self.decode_value(field)?;
-            match field.versions.condition(context) {
+            let (value, default) = (self.decode_value(field)?, field.default_rust()?);
+            let value = match field.versions.condition(self.this.versions) {
+                _ if field.tag.is_some() => default,
                 Condition::If(condition) => {
-                    let default = field.default_rust()?;
-                    let _ = writeln!(
-                        out,
-                        "let {ident} = if {condition} {{ {value} }} else {{ {default} }};"
-                    );
+                    format!("if {condition} {{ {value} }} else {{ {default} }}")
                 }
-                _ => {
-                    let _ = writeln!(out, "let {ident} = {value};");
-                }
-            }
+                _ => value,
+            };
+            let _ = writeln!(fields, "{}: {value},", field.ident());
         }
+        let mutable = if self.tagged().is_empty() { "" } else { "mut " };
+        let this = format!("let {mutable}this = Self {{ {fields} }};");
         let tags = self.decode_tags()?;
-        match self.flexible() {
-            Condition::Always => out += &tags,
-            Condition::Never => {}
-            Condition::If(_) => {
-                let _ = writeln!(out, "if flexible {{\n{tags}}}");
-            }
-        }
-        let fields = self
-            .this
-            .fields
-            .iter()
-            .map(|field| match (field.ident(), field.local()) {
-                (ident, local) if ident == local => ident,
-                (ident, local) => format!("{ident}: {local}"),
-            });
-        let _ = writeln!(
-            out,
-            "Ok(Self {{ {} }})",
-            fields.collect::<Vec<_>>().join(", ")
-        );
+        let out = match self.flexible() {
+            Condition::Always => format!("{this}\n{tags}Ok(this)\n"),
+            Condition::If(_) => format!("{this}\nif flexible {{\n{tags}}}\nOk(this)\n"),
+            Condition::Never => format!("Ok(Self {{ {fields} }})\n"),
+        };
         Ok(self.let_flexible(&out) + &out)
     }
 
@@ -437,9 +415,9 @@ impl StructGenerator<'_> {
             };
             let _ = writeln!(
                 out,
-                "{}{guard} => {} = {},",
+                "{}{guard} => this.{} = {},",
                 field.tag.unwrap_or_default(),
-                field.local(),
+                field.ident(),
                 self.decode_value(field)?
             );
         }

@@ -274,15 +274,6 @@ impl Field {
         }
     }
 
-    /// The name of the local variable while the struct is read.
-    pub(super) fn local(&self) -> String {
-        let name = self.ident();
-        match name.as_str() {
-            "r" | "w" | "version" | "flexible" | "tags" | "tag" => name + "_",
-            _ => name,
-        }
-    }
-
     pub(super) fn is_option(&self) -> bool {
         !self.nullable.is_empty() || self.ty == Type::Records
     }
