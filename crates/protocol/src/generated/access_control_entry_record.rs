@@ -34,25 +34,18 @@ impl Message for AccessControlEntryRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let id = r.uuid()?;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(true)?;
-        let pattern_type = r.i8()?;
-        let principal = r.str(true)?;
-        let host = r.str(true)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let this = Self {
+            id: r.uuid()?,
+            resource_type: r.i8()?,
+            resource_name: r.str(true)?,
+            pattern_type: r.i8()?,
+            principal: r.str(true)?,
+            host: r.str(true)?,
+            operation: r.i8()?,
+            permission_type: r.i8()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            id,
-            resource_type,
-            resource_name,
-            pattern_type,
-            principal,
-            host,
-            operation,
-            permission_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

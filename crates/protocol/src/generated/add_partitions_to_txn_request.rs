@@ -27,33 +27,29 @@ impl Message for AddPartitionsToTxnRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let transactions = if version >= 4 {
-            r.structs(true, 14, version, AddPartitionsToTxnTransaction::decode)?
-        } else {
-            Vec::new()
-        };
-        let v3_and_below_transactional_id = if version <= 3 {
-            r.str(flexible)?
-        } else {
-            Str::new()
-        };
-        let v3_and_below_producer_id = if version <= 3 { r.i64()? } else { 0 };
-        let v3_and_below_producer_epoch = if version <= 3 { r.i16()? } else { 0 };
-        let v3_and_below_topics = if version <= 3 {
-            r.structs(flexible, 3, version, AddPartitionsToTxnTopic::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            transactions: if version >= 4 {
+                r.structs(true, 14, version, AddPartitionsToTxnTransaction::decode)?
+            } else {
+                Vec::new()
+            },
+            v3_and_below_transactional_id: if version <= 3 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            v3_and_below_producer_id: if version <= 3 { r.i64()? } else { 0 },
+            v3_and_below_producer_epoch: if version <= 3 { r.i16()? } else { 0 },
+            v3_and_below_topics: if version <= 3 {
+                r.structs(flexible, 3, version, AddPartitionsToTxnTopic::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            transactions,
-            v3_and_below_transactional_id,
-            v3_and_below_producer_id,
-            v3_and_below_producer_epoch,
-            v3_and_below_topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -137,19 +133,15 @@ pub struct AddPartitionsToTxnTransaction {
 
 impl AddPartitionsToTxnTransaction {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let transactional_id = r.str(true)?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let verify_only = r.bool()?;
-        let topics = r.structs(true, 3, version, AddPartitionsToTxnTopic::decode)?;
+        let this = Self {
+            transactional_id: r.str(true)?,
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            verify_only: r.bool()?,
+            topics: r.structs(true, 3, version, AddPartitionsToTxnTopic::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            transactional_id,
-            producer_id,
-            producer_epoch,
-            verify_only,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -179,12 +171,14 @@ pub struct AddPartitionsToTxnTopic {
 impl AddPartitionsToTxnTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let name = r.str(flexible)?;
-        let partitions = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

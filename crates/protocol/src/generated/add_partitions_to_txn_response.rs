@@ -25,27 +25,24 @@ impl Message for AddPartitionsToTxnResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 4 { r.i16()? } else { 0 };
-        let results_by_transaction = if version >= 4 {
-            r.structs(true, 3, version, AddPartitionsToTxnResult::decode)?
-        } else {
-            Vec::new()
-        };
-        let results_by_topic_v3_and_below = if version <= 3 {
-            r.structs(flexible, 3, version, AddPartitionsToTxnTopicResult::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: if version >= 4 { r.i16()? } else { 0 },
+            results_by_transaction: if version >= 4 {
+                r.structs(true, 3, version, AddPartitionsToTxnResult::decode)?
+            } else {
+                Vec::new()
+            },
+            results_by_topic_v3_and_below: if version <= 3 {
+                r.structs(flexible, 3, version, AddPartitionsToTxnTopicResult::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            results_by_transaction,
-            results_by_topic_v3_and_below,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -99,13 +96,12 @@ pub struct AddPartitionsToTxnResult {
 
 impl AddPartitionsToTxnResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let transactional_id = r.str(true)?;
-        let topic_results = r.structs(true, 3, version, AddPartitionsToTxnTopicResult::decode)?;
+        let this = Self {
+            transactional_id: r.str(true)?,
+            topic_results: r.structs(true, 3, version, AddPartitionsToTxnTopicResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            transactional_id,
-            topic_results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -137,20 +133,19 @@ pub struct AddPartitionsToTxnTopicResult {
 impl AddPartitionsToTxnTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let name = r.str(flexible)?;
-        let results_by_partition = r.structs(
-            flexible,
-            6,
-            version,
-            AddPartitionsToTxnPartitionResult::decode,
-        )?;
+        let this = Self {
+            name: r.str(flexible)?,
+            results_by_partition: r.structs(
+                flexible,
+                6,
+                version,
+                AddPartitionsToTxnPartitionResult::decode,
+            )?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            results_by_partition,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -181,15 +176,14 @@ pub struct AddPartitionsToTxnPartitionResult {
 impl AddPartitionsToTxnPartitionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let partition_index = r.i32()?;
-        let partition_error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            partition_error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            partition_error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -43,21 +43,16 @@ impl Message for AddRaftVoterRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let cluster_id = r.opt_str(true, true)?;
-        let timeout_ms = r.i32()?;
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
-        let listeners = r.structs(true, 5, version, Listener::decode)?;
-        let ack_when_committed = if version == 1 { r.bool()? } else { true };
+        let this = Self {
+            cluster_id: r.opt_str(true, true)?,
+            timeout_ms: r.i32()?,
+            voter_id: r.i32()?,
+            voter_directory_id: r.uuid()?,
+            listeners: r.structs(true, 5, version, Listener::decode)?,
+            ack_when_committed: if version == 1 { r.bool()? } else { true },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            cluster_id,
-            timeout_ms,
-            voter_id,
-            voter_directory_id,
-            listeners,
-            ack_when_committed,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -98,11 +93,13 @@ pub struct Listener {
 
 impl Listener {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

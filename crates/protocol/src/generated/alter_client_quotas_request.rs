@@ -21,15 +21,14 @@ impl Message for AlterClientQuotasRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let entries = r.structs(flexible, 3, version, EntryData::decode)?;
-        let validate_only = r.bool()?;
+        let this = Self {
+            entries: r.structs(flexible, 3, version, EntryData::decode)?,
+            validate_only: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            entries,
-            validate_only,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -56,12 +55,14 @@ pub struct EntryData {
 impl EntryData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let entity = r.structs(flexible, 3, version, EntityData::decode)?;
-        let ops = r.structs(flexible, 11, version, OpData::decode)?;
+        let this = Self {
+            entity: r.structs(flexible, 3, version, EntityData::decode)?,
+            ops: r.structs(flexible, 11, version, OpData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { entity, ops })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -96,15 +97,14 @@ impl Default for EntityData {
 impl EntityData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let entity_type = r.str(flexible)?;
-        let entity_name = r.opt_str(flexible, true)?;
+        let this = Self {
+            entity_type: r.str(flexible)?,
+            entity_name: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            entity_type,
-            entity_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -132,13 +132,15 @@ pub struct OpData {
 impl OpData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let key = r.str(flexible)?;
-        let value = r.f64()?;
-        let remove = r.bool()?;
+        let this = Self {
+            key: r.str(flexible)?,
+            value: r.f64()?,
+            remove: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { key, value, remove })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

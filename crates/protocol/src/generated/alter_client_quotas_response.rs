@@ -21,15 +21,14 @@ impl Message for AlterClientQuotasResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let throttle_time_ms = r.i32()?;
-        let entries = r.structs(flexible, 5, version, EntryData::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            entries: r.structs(flexible, 5, version, EntryData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            entries,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,17 +67,15 @@ impl Default for EntryData {
 impl EntryData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let entity = r.structs(flexible, 3, version, EntityData::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            entity: r.structs(flexible, 3, version, EntityData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            entity,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -119,15 +116,14 @@ impl Default for EntityData {
 impl EntityData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let entity_type = r.str(flexible)?;
-        let entity_name = r.opt_str(flexible, true)?;
+        let this = Self {
+            entity_type: r.str(flexible)?,
+            entity_name: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            entity_type,
-            entity_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,15 +21,14 @@ impl Message for AlterConfigsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let resources = r.structs(flexible, 4, version, AlterConfigsResource::decode)?;
-        let validate_only = r.bool()?;
+        let this = Self {
+            resources: r.structs(flexible, 4, version, AlterConfigsResource::decode)?,
+            validate_only: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resources,
-            validate_only,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -63,17 +62,15 @@ pub struct AlterConfigsResource {
 impl AlterConfigsResource {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
-        let configs = r.structs(flexible, 3, version, AlterableConfig::decode)?;
+        let this = Self {
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+            configs: r.structs(flexible, 3, version, AlterableConfig::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resource_type,
-            resource_name,
-            configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -113,12 +110,14 @@ impl Default for AlterableConfig {
 impl AlterableConfig {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let name = r.str(flexible)?;
-        let value = r.opt_str(flexible, true)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            value: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

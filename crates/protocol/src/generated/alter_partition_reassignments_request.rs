@@ -32,15 +32,13 @@ impl Message for AlterPartitionReassignmentsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let timeout_ms = r.i32()?;
-        let allow_replication_factor_change = if version == 1 { r.bool()? } else { true };
-        let topics = r.structs(true, 3, version, ReassignableTopic::decode)?;
+        let this = Self {
+            timeout_ms: r.i32()?,
+            allow_replication_factor_change: if version == 1 { r.bool()? } else { true },
+            topics: r.structs(true, 3, version, ReassignableTopic::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            timeout_ms,
-            allow_replication_factor_change,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -71,10 +69,12 @@ pub struct ReassignableTopic {
 
 impl ReassignableTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 6, version, ReassignablePartition::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 6, version, ReassignablePartition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -101,13 +101,12 @@ pub struct ReassignablePartition {
 
 impl ReassignablePartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let replicas = r.opt_numbers(true, true, Reader::i32)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            replicas: r.opt_numbers(true, true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            replicas,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -38,19 +38,15 @@ impl Message for AlterPartitionReassignmentsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let allow_replication_factor_change = if version == 1 { r.bool()? } else { true };
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let responses = r.structs(true, 3, version, ReassignableTopicResponse::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            allow_replication_factor_change: if version == 1 { r.bool()? } else { true },
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            responses: r.structs(true, 3, version, ReassignableTopicResponse::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            allow_replication_factor_change,
-            error_code,
-            error_message,
-            responses,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -88,10 +84,12 @@ pub struct ReassignableTopicResponse {
 
 impl ReassignableTopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 8, version, ReassignablePartitionResponse::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 8, version, ReassignablePartitionResponse::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -130,15 +128,13 @@ impl Default for ReassignablePartitionResponse {
 
 impl ReassignablePartitionResponse {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

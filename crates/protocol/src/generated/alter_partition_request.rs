@@ -35,15 +35,13 @@ impl Message for AlterPartitionRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let topics = r.structs(true, 18, version, TopicData::decode)?;
+        let this = Self {
+            broker_id: r.i32()?,
+            broker_epoch: r.i64()?,
+            topics: r.structs(true, 18, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            broker_id,
-            broker_epoch,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -67,13 +65,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 15, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 15, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -109,43 +106,37 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let new_isr = if version == 2 {
-            r.numbers(true, Reader::i32)?
-        } else {
-            Vec::new()
+        let mut this = Self {
+            partition_index: r.i32()?,
+            leader_epoch: r.i32()?,
+            new_isr: if version == 2 {
+                r.numbers(true, Reader::i32)?
+            } else {
+                Vec::new()
+            },
+            new_isr_with_epochs: if version == 3 {
+                r.structs(true, 13, version, BrokerState::decode)?
+            } else {
+                Vec::new()
+            },
+            leader_recovery_state: r.i8()?,
+            partition_epoch: r.i32()?,
+            ottla_log_report: OttlaLogReport::default(),
+            ottla_head: Bytes::new(),
+            ottla_lineage: OttlaLineage::default(),
         };
-        let new_isr_with_epochs = if version == 3 {
-            r.structs(true, 13, version, BrokerState::decode)?
-        } else {
-            Vec::new()
-        };
-        let leader_recovery_state = r.i8()?;
-        let partition_epoch = r.i32()?;
-        let mut ottla_log_report = OttlaLogReport::default();
-        let mut ottla_head = Bytes::new();
-        let mut ottla_lineage = OttlaLineage::default();
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 if version == 3 => ottla_log_report = OttlaLogReport::decode(r, version)?,
-                10001 if version == 3 => ottla_head = r.bytes(true)?,
-                10002 if version == 3 => ottla_lineage = OttlaLineage::decode(r, version)?,
+                10000 if version == 3 => {
+                    this.ottla_log_report = OttlaLogReport::decode(r, version)?
+                }
+                10001 if version == 3 => this.ottla_head = r.bytes(true)?,
+                10002 if version == 3 => this.ottla_lineage = OttlaLineage::decode(r, version)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition_index,
-            leader_epoch,
-            new_isr,
-            new_isr_with_epochs,
-            leader_recovery_state,
-            partition_epoch,
-            ottla_log_report,
-            ottla_head,
-            ottla_lineage,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -240,13 +231,12 @@ impl Default for BrokerState {
 
 impl BrokerState {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
+        let this = Self {
+            broker_id: r.i32()?,
+            broker_epoch: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            broker_id,
-            broker_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -272,17 +262,14 @@ pub struct OttlaLogReport {
 
 impl OttlaLogReport {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let health = r.i8()?;
-        let last_epoch = r.i32()?;
-        let log_end = r.i64()?;
-        let high_watermark = r.i64()?;
+        let this = Self {
+            health: r.i8()?,
+            last_epoch: r.i32()?,
+            log_end: r.i64()?,
+            high_watermark: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            health,
-            last_epoch,
-            log_end,
-            high_watermark,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -318,15 +305,13 @@ impl Default for OttlaLineage {
 
 impl OttlaLineage {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let log_start = r.i64()?;
-        let committed_epoch = r.i32()?;
-        let epochs = r.structs(true, 13, version, OttlaEpoch::decode)?;
+        let this = Self {
+            log_start: r.i64()?,
+            committed_epoch: r.i32()?,
+            epochs: r.structs(true, 13, version, OttlaEpoch::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            log_start,
-            committed_epoch,
-            epochs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -349,10 +334,12 @@ pub struct OttlaEpoch {
 
 impl OttlaEpoch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let epoch = r.i32()?;
-        let start = r.i64()?;
+        let this = Self {
+            epoch: r.i32()?,
+            start: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { epoch, start })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -24,15 +24,13 @@ impl Message for AlterPartitionResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let topics = r.structs(true, 18, version, TopicData::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            topics: r.structs(true, 18, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -56,13 +54,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 21, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 21, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -94,23 +91,17 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let isr = r.numbers(true, Reader::i32)?;
-        let leader_recovery_state = r.i8()?;
-        let partition_epoch = r.i32()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+            isr: r.numbers(true, Reader::i32)?,
+            leader_recovery_state: r.i8()?,
+            partition_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            leader_id,
-            leader_epoch,
-            isr,
-            leader_recovery_state,
-            partition_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -19,11 +19,13 @@ impl Message for AlterReplicaLogDirsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let dirs = r.structs(flexible, 3, version, AlterReplicaLogDir::decode)?;
+        let this = Self {
+            dirs: r.structs(flexible, 3, version, AlterReplicaLogDir::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { dirs })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -49,12 +51,14 @@ pub struct AlterReplicaLogDir {
 impl AlterReplicaLogDir {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let path = r.str(flexible)?;
-        let topics = r.structs(flexible, 3, version, AlterReplicaLogDirTopic::decode)?;
+        let this = Self {
+            path: r.str(flexible)?,
+            topics: r.structs(flexible, 3, version, AlterReplicaLogDirTopic::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { path, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -85,12 +89,14 @@ pub struct AlterReplicaLogDirTopic {
 impl AlterReplicaLogDirTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let name = r.str(flexible)?;
-        let partitions = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,15 +21,14 @@ impl Message for AlterReplicaLogDirsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let throttle_time_ms = r.i32()?;
-        let results = r.structs(flexible, 3, version, AlterReplicaLogDirTopicResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            results: r.structs(flexible, 3, version, AlterReplicaLogDirTopicResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -61,20 +60,19 @@ pub struct AlterReplicaLogDirTopicResult {
 impl AlterReplicaLogDirTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let topic_name = r.str(flexible)?;
-        let partitions = r.structs(
-            flexible,
-            6,
-            version,
-            AlterReplicaLogDirPartitionResult::decode,
-        )?;
+        let this = Self {
+            topic_name: r.str(flexible)?,
+            partitions: r.structs(
+                flexible,
+                6,
+                version,
+                AlterReplicaLogDirPartitionResult::decode,
+            )?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -109,15 +107,14 @@ pub struct AlterReplicaLogDirPartitionResult {
 impl AlterReplicaLogDirPartitionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

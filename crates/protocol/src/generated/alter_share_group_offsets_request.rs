@@ -20,10 +20,12 @@ impl Message for AlterShareGroupOffsetsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 3, version, AlterShareGroupOffsetsRequestTopic::decode)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 3, version, AlterShareGroupOffsetsRequestTopic::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -55,18 +57,17 @@ pub struct AlterShareGroupOffsetsRequestTopic {
 
 impl AlterShareGroupOffsetsRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partitions = r.structs(
-            true,
-            13,
-            version,
-            AlterShareGroupOffsetsRequestPartition::decode,
-        )?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partitions: r.structs(
+                true,
+                13,
+                version,
+                AlterShareGroupOffsetsRequestPartition::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -97,13 +98,12 @@ pub struct AlterShareGroupOffsetsRequestPartition {
 
 impl AlterShareGroupOffsetsRequestPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let start_offset = r.i64()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            start_offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            start_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

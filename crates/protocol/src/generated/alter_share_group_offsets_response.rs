@@ -26,22 +26,19 @@ impl Message for AlterShareGroupOffsetsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let responses = r.structs(
-            true,
-            19,
-            version,
-            AlterShareGroupOffsetsResponseTopic::decode,
-        )?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            responses: r.structs(
+                true,
+                19,
+                version,
+                AlterShareGroupOffsetsResponseTopic::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            responses,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,20 +75,18 @@ pub struct AlterShareGroupOffsetsResponseTopic {
 
 impl AlterShareGroupOffsetsResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(
-            true,
-            8,
-            version,
-            AlterShareGroupOffsetsResponsePartition::decode,
-        )?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            topic_id: r.uuid()?,
+            partitions: r.structs(
+                true,
+                8,
+                version,
+                AlterShareGroupOffsetsResponsePartition::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -125,15 +120,13 @@ pub struct AlterShareGroupOffsetsResponsePartition {
 
 impl AlterShareGroupOffsetsResponsePartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

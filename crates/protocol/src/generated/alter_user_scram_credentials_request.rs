@@ -22,13 +22,12 @@ impl Message for AlterUserScramCredentialsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let deletions = r.structs(true, 3, version, ScramCredentialDeletion::decode)?;
-        let upsertions = r.structs(true, 9, version, ScramCredentialUpsertion::decode)?;
+        let this = Self {
+            deletions: r.structs(true, 3, version, ScramCredentialDeletion::decode)?,
+            upsertions: r.structs(true, 9, version, ScramCredentialUpsertion::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            deletions,
-            upsertions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -61,10 +60,12 @@ pub struct ScramCredentialDeletion {
 
 impl ScramCredentialDeletion {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let mechanism = r.i8()?;
+        let this = Self {
+            name: r.str(true)?,
+            mechanism: r.i8()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, mechanism })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -103,19 +104,15 @@ impl std::fmt::Debug for ScramCredentialUpsertion {
 
 impl ScramCredentialUpsertion {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let mechanism = r.i8()?;
-        let iterations = r.i32()?;
-        let salt = r.bytes(true)?;
-        let salted_password = r.bytes(true)?;
+        let this = Self {
+            name: r.str(true)?,
+            mechanism: r.i8()?,
+            iterations: r.i32()?,
+            salt: r.bytes(true)?,
+            salted_password: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            mechanism,
-            iterations,
-            salt,
-            salted_password,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,13 +20,12 @@ impl Message for AlterUserScramCredentialsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let results = r.structs(true, 5, version, AlterUserScramCredentialsResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            results: r.structs(true, 5, version, AlterUserScramCredentialsResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -66,15 +65,13 @@ impl Default for AlterUserScramCredentialsResult {
 
 impl AlterUserScramCredentialsResult {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let user = r.str(true)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            user: r.str(true)?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            user,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -36,31 +36,28 @@ impl Message for ApiVersionsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let client_software_name = if version >= 3 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            client_software_name: if version >= 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            client_software_version: if version >= 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            cluster_id: if version == 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            node_id: if version == 5 { r.i32()? } else { -1 },
         };
-        let client_software_version = if version >= 3 {
-            r.str(true)?
-        } else {
-            Str::new()
-        };
-        let cluster_id = if version == 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
-        };
-        let node_id = if version == 5 { r.i32()? } else { -1 };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            client_software_name,
-            client_software_version,
-            cluster_id,
-            node_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

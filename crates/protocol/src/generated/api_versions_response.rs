@@ -45,40 +45,34 @@ impl Message for ApiVersionsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let error_code = r.i16()?;
-        let api_keys = r.structs(flexible, 6, version, ApiVersion::decode)?;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let mut supported_features = Vec::new();
-        let mut finalized_features_epoch = -1;
-        let mut finalized_features = Vec::new();
-        let mut zk_migration_ready = false;
+        let mut this = Self {
+            error_code: r.i16()?,
+            api_keys: r.structs(flexible, 6, version, ApiVersion::decode)?,
+            throttle_time_ms: if version >= 1 { r.i32()? } else { 0 },
+            supported_features: Vec::new(),
+            finalized_features_epoch: -1,
+            finalized_features: Vec::new(),
+            zk_migration_ready: false,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
                     0 => {
-                        supported_features =
+                        this.supported_features =
                             r.structs(true, 6, version, SupportedFeatureKey::decode)?
                     }
-                    1 => finalized_features_epoch = r.i64()?,
+                    1 => this.finalized_features_epoch = r.i64()?,
                     2 => {
-                        finalized_features =
+                        this.finalized_features =
                             r.structs(true, 6, version, FinalizedFeatureKey::decode)?
                     }
-                    3 => zk_migration_ready = r.bool()?,
+                    3 => this.zk_migration_ready = r.bool()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            error_code,
-            api_keys,
-            throttle_time_ms,
-            supported_features,
-            finalized_features_epoch,
-            finalized_features,
-            zk_migration_ready,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -149,17 +143,15 @@ pub struct ApiVersion {
 impl ApiVersion {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let api_key = r.i16()?;
-        let min_version = r.i16()?;
-        let max_version = r.i16()?;
+        let this = Self {
+            api_key: r.i16()?,
+            min_version: r.i16()?,
+            max_version: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            api_key,
-            min_version,
-            max_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -187,15 +179,13 @@ pub struct SupportedFeatureKey {
 
 impl SupportedFeatureKey {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let min_version = r.i16()?;
-        let max_version = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            min_version: r.i16()?,
+            max_version: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            min_version,
-            max_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -220,15 +210,13 @@ pub struct FinalizedFeatureKey {
 
 impl FinalizedFeatureKey {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let max_version_level = r.i16()?;
-        let min_version_level = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            max_version_level: r.i16()?,
+            min_version_level: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            max_version_level,
-            min_version_level,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -34,15 +34,13 @@ impl Message for AssignReplicasToDirsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let directories = r.structs(true, 18, version, DirectoryData::decode)?;
+        let this = Self {
+            broker_id: r.i32()?,
+            broker_epoch: r.i64()?,
+            directories: r.structs(true, 18, version, DirectoryData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            broker_id,
-            broker_epoch,
-            directories,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -66,10 +64,12 @@ pub struct DirectoryData {
 
 impl DirectoryData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let id = r.uuid()?;
-        let topics = r.structs(true, 18, version, TopicData::decode)?;
+        let this = Self {
+            id: r.uuid()?,
+            topics: r.structs(true, 18, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -91,13 +91,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 5, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 5, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,9 +116,11 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
+        let this = Self {
+            partition_index: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { partition_index })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -24,15 +24,13 @@ impl Message for AssignReplicasToDirsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let directories = r.structs(true, 18, version, DirectoryData::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            directories: r.structs(true, 18, version, DirectoryData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            directories,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -56,10 +54,12 @@ pub struct DirectoryData {
 
 impl DirectoryData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let id = r.uuid()?;
-        let topics = r.structs(true, 18, version, TopicData::decode)?;
+        let this = Self {
+            id: r.uuid()?,
+            topics: r.structs(true, 18, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -81,13 +81,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 7, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 7, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -109,13 +108,12 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -38,23 +38,20 @@ impl Message for BeginQuorumEpochRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let cluster_id = r.opt_str(flexible, true)?;
-        let voter_id = if version == 1 { r.i32()? } else { -1 };
-        let topics = r.structs(flexible, 3, version, TopicData::decode)?;
-        let leader_endpoints = if version == 1 {
-            r.structs(true, 5, version, LeaderEndpoint::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            cluster_id: r.opt_str(flexible, true)?,
+            voter_id: if version == 1 { r.i32()? } else { -1 },
+            topics: r.structs(flexible, 3, version, TopicData::decode)?,
+            leader_endpoints: if version == 1 {
+                r.structs(true, 5, version, LeaderEndpoint::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            cluster_id,
-            voter_id,
-            topics,
-            leader_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -97,15 +94,14 @@ pub struct TopicData {
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let topic_name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 12, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(flexible)?,
+            partitions: r.structs(flexible, 12, version, PartitionData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -135,19 +131,16 @@ pub struct PartitionData {
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let partition_index = r.i32()?;
-        let voter_directory_id = if version == 1 { r.uuid()? } else { Uuid::ZERO };
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            voter_directory_id: if version == 1 { r.uuid()? } else { Uuid::ZERO },
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            voter_directory_id,
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -178,11 +171,13 @@ pub struct LeaderEndpoint {
 
 impl LeaderEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

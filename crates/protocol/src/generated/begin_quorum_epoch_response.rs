@@ -23,23 +23,21 @@ impl Message for BeginQuorumEpochResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let error_code = r.i16()?;
-        let topics = r.structs(flexible, 3, version, TopicData::decode)?;
-        let mut node_endpoints = Vec::new();
+        let mut this = Self {
+            error_code: r.i16()?,
+            topics: r.structs(flexible, 3, version, TopicData::decode)?,
+            node_endpoints: Vec::new(),
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 => node_endpoints = r.structs(true, 8, version, NodeEndpoint::decode)?,
+                    0 => this.node_endpoints = r.structs(true, 8, version, NodeEndpoint::decode)?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            error_code,
-            topics,
-            node_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,15 +76,14 @@ pub struct TopicData {
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let topic_name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 14, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(flexible)?,
+            partitions: r.structs(flexible, 14, version, PartitionData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -116,19 +113,16 @@ pub struct PartitionData {
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -157,15 +151,13 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -18,15 +18,15 @@ impl Message for BeginTransactionRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let mut name = None;
+        let mut this = Self { name: None };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => name = r.opt_str(true, true)?,
+                0 => this.name = r.opt_str(true, true)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self { name })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -49,33 +49,30 @@ impl Message for BrokerHeartbeatRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let current_metadata_offset = r.i64()?;
-        let want_fence = r.bool()?;
-        let want_shut_down = r.bool()?;
-        let mut offline_log_dirs = Vec::new();
-        let mut cordoned_log_dirs = None;
-        let mut ottla_silent_leaders = Vec::new();
+        let mut this = Self {
+            broker_id: r.i32()?,
+            broker_epoch: r.i64()?,
+            current_metadata_offset: r.i64()?,
+            want_fence: r.bool()?,
+            want_shut_down: r.bool()?,
+            offline_log_dirs: Vec::new(),
+            cordoned_log_dirs: None,
+            ottla_silent_leaders: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 if version >= 1 => offline_log_dirs = r.numbers(true, Reader::uuid)?,
-                1 if version == 2 => cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?,
-                10001 if version == 2 => ottla_silent_leaders = r.numbers(true, Reader::i32)?,
+                0 if version >= 1 => this.offline_log_dirs = r.numbers(true, Reader::uuid)?,
+                1 if version == 2 => {
+                    this.cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?
+                }
+                10001 if version == 2 => {
+                    this.ottla_silent_leaders = r.numbers(true, Reader::i32)?
+                }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            broker_id,
-            broker_epoch,
-            current_metadata_offset,
-            want_fence,
-            want_shut_down,
-            offline_log_dirs,
-            cordoned_log_dirs,
-            ottla_silent_leaders,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

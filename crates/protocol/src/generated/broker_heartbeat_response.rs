@@ -38,19 +38,15 @@ impl Message for BrokerHeartbeatResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let is_caught_up = r.bool()?;
-        let is_fenced = r.bool()?;
-        let should_shut_down = r.bool()?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            is_caught_up: r.bool()?,
+            is_fenced: r.bool()?,
+            should_shut_down: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            is_caught_up,
-            is_fenced,
-            should_shut_down,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -30,30 +30,27 @@ impl Message for BrokerRegistrationChangeRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let mut fenced = 0;
-        let mut in_controlled_shutdown = 0;
-        let mut log_dirs = Vec::new();
-        let mut cordoned_log_dirs = None;
+        let mut this = Self {
+            broker_id: r.i32()?,
+            broker_epoch: r.i64()?,
+            fenced: 0,
+            in_controlled_shutdown: 0,
+            log_dirs: Vec::new(),
+            cordoned_log_dirs: None,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => fenced = r.i8()?,
-                1 if version >= 1 => in_controlled_shutdown = r.i8()?,
-                2 if version >= 2 => log_dirs = r.numbers(true, Reader::uuid)?,
-                3 if version == 3 => cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?,
+                0 => this.fenced = r.i8()?,
+                1 if version >= 1 => this.in_controlled_shutdown = r.i8()?,
+                2 if version >= 2 => this.log_dirs = r.numbers(true, Reader::uuid)?,
+                3 if version == 3 => {
+                    this.cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?
+                }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            broker_id,
-            broker_epoch,
-            fenced,
-            in_controlled_shutdown,
-            log_dirs,
-            cordoned_log_dirs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -55,39 +55,30 @@ impl Message for BrokerRegistrationRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let cluster_id = r.str(true)?;
-        let incarnation_id = r.uuid()?;
-        let listeners = r.structs(true, 7, version, Listener::decode)?;
-        let features = r.structs(true, 6, version, Feature::decode)?;
-        let rack = r.opt_str(true, true)?;
-        let is_migrating_zk_broker = if version >= 1 { r.bool()? } else { false };
-        let log_dirs = if version >= 2 {
-            r.numbers(true, Reader::uuid)?
-        } else {
-            Vec::new()
+        let mut this = Self {
+            broker_id: r.i32()?,
+            cluster_id: r.str(true)?,
+            incarnation_id: r.uuid()?,
+            listeners: r.structs(true, 7, version, Listener::decode)?,
+            features: r.structs(true, 6, version, Feature::decode)?,
+            rack: r.opt_str(true, true)?,
+            is_migrating_zk_broker: if version >= 1 { r.bool()? } else { false },
+            log_dirs: if version >= 2 {
+                r.numbers(true, Reader::uuid)?
+            } else {
+                Vec::new()
+            },
+            previous_broker_epoch: if version >= 3 { r.i64()? } else { -1 },
+            ottla_ends_in_doubt: false,
         };
-        let previous_broker_epoch = if version >= 3 { r.i64()? } else { -1 };
-        let mut ottla_ends_in_doubt = false;
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 if version >= 3 => ottla_ends_in_doubt = r.bool()?,
+                10000 if version >= 3 => this.ottla_ends_in_doubt = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            broker_id,
-            cluster_id,
-            incarnation_id,
-            listeners,
-            features,
-            rack,
-            is_migrating_zk_broker,
-            log_dirs,
-            previous_broker_epoch,
-            ottla_ends_in_doubt,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -142,17 +133,14 @@ pub struct Listener {
 
 impl Listener {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
-        let security_protocol = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+            security_protocol: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            host,
-            port,
-            security_protocol,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -178,15 +166,13 @@ pub struct Feature {
 
 impl Feature {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            min_supported_version: r.i16()?,
+            max_supported_version: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            min_supported_version,
-            max_supported_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -18,9 +18,11 @@ impl Message for ClearElrRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topic_name = r.str(true)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic_name })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

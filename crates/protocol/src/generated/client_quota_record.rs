@@ -24,17 +24,14 @@ impl Message for ClientQuotaRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let entity = r.structs(true, 3, version, EntityData::decode)?;
-        let key = r.str(true)?;
-        let value = r.f64()?;
-        let remove = r.bool()?;
+        let this = Self {
+            entity: r.structs(true, 3, version, EntityData::decode)?,
+            key: r.str(true)?,
+            value: r.f64()?,
+            remove: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            entity,
-            key,
-            value,
-            remove,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,13 +65,12 @@ impl Default for EntityData {
 
 impl EntityData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let entity_type = r.str(true)?;
-        let entity_name = r.opt_str(true, true)?;
+        let this = Self {
+            entity_type: r.str(true)?,
+            entity_name: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            entity_type,
-            entity_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

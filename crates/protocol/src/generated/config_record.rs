@@ -35,17 +35,14 @@ impl Message for ConfigRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(true)?;
-        let name = r.str(true)?;
-        let value = r.opt_str(true, true)?;
+        let this = Self {
+            resource_type: r.i8()?,
+            resource_name: r.str(true)?,
+            name: r.str(true)?,
+            value: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            resource_type,
-            resource_name,
-            name,
-            value,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

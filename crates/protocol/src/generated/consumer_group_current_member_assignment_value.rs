@@ -28,20 +28,15 @@ impl Message for ConsumerGroupCurrentMemberAssignmentValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let member_epoch = r.i32()?;
-        let previous_member_epoch = r.i32()?;
-        let state = r.i8()?;
-        let assigned_partitions = r.structs(true, 18, version, TopicPartitions::decode)?;
-        let partitions_pending_revocation =
-            r.structs(true, 18, version, TopicPartitions::decode)?;
+        let this = Self {
+            member_epoch: r.i32()?,
+            previous_member_epoch: r.i32()?,
+            state: r.i8()?,
+            assigned_partitions: r.structs(true, 18, version, TopicPartitions::decode)?,
+            partitions_pending_revocation: r.structs(true, 18, version, TopicPartitions::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            member_epoch,
-            previous_member_epoch,
-            state,
-            assigned_partitions,
-            partitions_pending_revocation,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -79,21 +74,19 @@ pub struct TopicPartitions {
 
 impl TopicPartitions {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.numbers(true, Reader::i32)?;
-        let mut assignment_epochs = None;
+        let mut this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.numbers(true, Reader::i32)?,
+            assignment_epochs: None,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => assignment_epochs = r.opt_numbers(true, true, Reader::i32)?,
+                0 => this.assignment_epochs = r.opt_numbers(true, true, Reader::i32)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            topic_id,
-            partitions,
-            assignment_epochs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -55,33 +55,24 @@ impl Message for ConsumerGroupHeartbeatRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let member_id = r.str(true)?;
-        let member_epoch = r.i32()?;
-        let instance_id = r.opt_str(true, true)?;
-        let rack_id = r.opt_str(true, true)?;
-        let rebalance_timeout_ms = r.i32()?;
-        let subscribed_topic_names = r.opt_strs(true, true)?;
-        let subscribed_topic_regex = if version == 1 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(true)?,
+            member_id: r.str(true)?,
+            member_epoch: r.i32()?,
+            instance_id: r.opt_str(true, true)?,
+            rack_id: r.opt_str(true, true)?,
+            rebalance_timeout_ms: r.i32()?,
+            subscribed_topic_names: r.opt_strs(true, true)?,
+            subscribed_topic_regex: if version == 1 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            server_assignor: r.opt_str(true, true)?,
+            topic_partitions: r.opt_structs(true, true, 18, version, TopicPartitions::decode)?,
         };
-        let server_assignor = r.opt_str(true, true)?;
-        let topic_partitions = r.opt_structs(true, true, 18, version, TopicPartitions::decode)?;
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            member_id,
-            member_epoch,
-            instance_id,
-            rack_id,
-            rebalance_timeout_ms,
-            subscribed_topic_names,
-            subscribed_topic_regex,
-            server_assignor,
-            topic_partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -159,13 +150,12 @@ pub struct TopicPartitions {
 
 impl TopicPartitions {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,11 +20,9 @@ impl Message for ConsumerGroupMemberMetadataKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(false)?;
-        let member_id = r.str(false)?;
         Ok(Self {
-            group_id,
-            member_id,
+            group_id: r.str(false)?,
+            member_id: r.str(false)?,
         })
     }
 

@@ -55,42 +55,33 @@ impl Message for ConsumerGroupMemberMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let instance_id = r.opt_str(true, true)?;
-        let rack_id = r.opt_str(true, true)?;
-        let client_id = r.str(true)?;
-        let client_host = r.str(true)?;
-        let subscribed_topic_names = r.strs(true)?;
-        let subscribed_topic_regex = r.opt_str(true, true)?;
-        let rebalance_timeout_ms = r.i32()?;
-        let server_assignor = r.opt_str(true, true)?;
-        let mut classic_member_metadata = None;
-        let mut ottla_hidden_topics = Vec::new();
+        let mut this = Self {
+            instance_id: r.opt_str(true, true)?,
+            rack_id: r.opt_str(true, true)?,
+            client_id: r.str(true)?,
+            client_host: r.str(true)?,
+            subscribed_topic_names: r.strs(true)?,
+            subscribed_topic_regex: r.opt_str(true, true)?,
+            rebalance_timeout_ms: r.i32()?,
+            server_assignor: r.opt_str(true, true)?,
+            classic_member_metadata: None,
+            ottla_hidden_topics: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 0 => {
-                    classic_member_metadata = if r.present()? {
+                    this.classic_member_metadata = if r.present()? {
                         Some(ClassicMemberMetadata::decode(r, version)?)
                     } else {
                         None
                     }
                 }
-                10000 => ottla_hidden_topics = r.strs(true)?,
+                10000 => this.ottla_hidden_topics = r.strs(true)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            instance_id,
-            rack_id,
-            client_id,
-            client_host,
-            subscribed_topic_names,
-            subscribed_topic_regex,
-            rebalance_timeout_ms,
-            server_assignor,
-            classic_member_metadata,
-            ottla_hidden_topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -170,13 +161,12 @@ pub struct ClassicMemberMetadata {
 
 impl ClassicMemberMetadata {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let session_timeout_ms = r.i32()?;
-        let supported_protocols = r.structs(true, 3, version, ClassicProtocol::decode)?;
+        let this = Self {
+            session_timeout_ms: r.i32()?,
+            supported_protocols: r.structs(true, 3, version, ClassicProtocol::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            session_timeout_ms,
-            supported_protocols,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -203,10 +193,12 @@ pub struct ClassicProtocol {
 
 impl ClassicProtocol {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let metadata = r.bytes(true)?;
+        let this = Self {
+            name: r.str(true)?,
+            metadata: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, metadata })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,19 +20,18 @@ impl Message for ConsumerGroupMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let epoch = r.i32()?;
-        let mut metadata_hash = 0;
+        let mut this = Self {
+            epoch: r.i32()?,
+            metadata_hash: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => metadata_hash = r.i64()?,
+                0 => this.metadata_hash = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            epoch,
-            metadata_hash,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,9 +20,11 @@ impl Message for ConsumerGroupPartitionMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topics = r.structs(true, 23, version, TopicMetadata::decode)?;
+        let this = Self {
+            topics: r.structs(true, 23, version, TopicMetadata::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -48,17 +50,14 @@ pub struct TopicMetadata {
 
 impl TopicMetadata {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let topic_name = r.str(true)?;
-        let num_partitions = r.i32()?;
-        let partition_metadata = r.structs(true, 6, version, PartitionMetadata::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            topic_name: r.str(true)?,
+            num_partitions: r.i32()?,
+            partition_metadata: r.structs(true, 6, version, PartitionMetadata::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            topic_name,
-            num_partitions,
-            partition_metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -87,10 +86,12 @@ pub struct PartitionMetadata {
 
 impl PartitionMetadata {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let racks = r.strs(true)?;
+        let this = Self {
+            partition: r.i32()?,
+            racks: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { partition, racks })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,11 +20,9 @@ impl Message for ConsumerGroupRegularExpressionKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(false)?;
-        let regular_expression = r.str(false)?;
         Ok(Self {
-            group_id,
-            regular_expression,
+            group_id: r.str(false)?,
+            regular_expression: r.str(false)?,
         })
     }
 

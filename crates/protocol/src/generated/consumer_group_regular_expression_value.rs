@@ -22,15 +22,13 @@ impl Message for ConsumerGroupRegularExpressionValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topics = r.strs(true)?;
-        let version_ = r.i64()?;
-        let timestamp = r.i64()?;
+        let this = Self {
+            topics: r.strs(true)?,
+            version: r.i64()?,
+            timestamp: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topics,
-            version: version_,
-            timestamp,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

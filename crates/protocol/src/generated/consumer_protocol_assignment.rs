@@ -22,11 +22,9 @@ impl Message for ConsumerProtocolAssignment {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let assigned_partitions = r.structs(false, 6, version, TopicPartition::decode)?;
-        let user_data = r.opt_bytes(false, true)?;
         Ok(Self {
-            assigned_partitions,
-            user_data,
+            assigned_partitions: r.structs(false, 6, version, TopicPartition::decode)?,
+            user_data: r.opt_bytes(false, true)?,
         })
     }
 
@@ -59,9 +57,10 @@ pub struct TopicPartition {
 
 impl TopicPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(false)?;
-        let partitions = r.numbers(false, Reader::i32)?;
-        Ok(Self { topic, partitions })
+        Ok(Self {
+            topic: r.str(false)?,
+            partitions: r.numbers(false, Reader::i32)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -40,25 +40,20 @@ impl Message for ConsumerProtocolSubscription {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topics = r.strs(false)?;
-        let user_data = r.opt_bytes(false, true)?;
-        let owned_partitions = if version >= 1 {
-            r.structs(false, 6, version, TopicPartition::decode)?
-        } else {
-            Vec::new()
-        };
-        let generation_id = if version >= 2 { r.i32()? } else { -1 };
-        let rack_id = if version == 3 {
-            r.opt_str(false, true)?
-        } else {
-            None
-        };
         Ok(Self {
-            topics,
-            user_data,
-            owned_partitions,
-            generation_id,
-            rack_id,
+            topics: r.strs(false)?,
+            user_data: r.opt_bytes(false, true)?,
+            owned_partitions: if version >= 1 {
+                r.structs(false, 6, version, TopicPartition::decode)?
+            } else {
+                Vec::new()
+            },
+            generation_id: if version >= 2 { r.i32()? } else { -1 },
+            rack_id: if version == 3 {
+                r.opt_str(false, true)?
+            } else {
+                None
+            },
         })
     }
 
@@ -105,9 +100,10 @@ pub struct TopicPartition {
 
 impl TopicPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(false)?;
-        let partitions = r.numbers(false, Reader::i32)?;
-        Ok(Self { topic, partitions })
+        Ok(Self {
+            topic: r.str(false)?,
+            partitions: r.numbers(false, Reader::i32)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

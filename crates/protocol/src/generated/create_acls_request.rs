@@ -19,11 +19,13 @@ impl Message for CreateAclsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let creations = r.structs(flexible, 8, version, AclCreation::decode)?;
+        let this = Self {
+            creations: r.structs(flexible, 8, version, AclCreation::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { creations })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -73,25 +75,19 @@ impl Default for AclCreation {
 impl AclCreation {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
-        let resource_pattern_type = r.i8()?;
-        let principal = r.str(flexible)?;
-        let host = r.str(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let this = Self {
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+            resource_pattern_type: r.i8()?,
+            principal: r.str(flexible)?,
+            host: r.str(flexible)?,
+            operation: r.i8()?,
+            permission_type: r.i8()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resource_type,
-            resource_name,
-            resource_pattern_type,
-            principal,
-            host,
-            operation,
-            permission_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -36,27 +36,24 @@ impl Message for CreateDelegationTokenRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let owner_principal_type = if version == 3 {
-            r.opt_str(true, true)?
-        } else {
-            Some(Str::new())
+        let this = Self {
+            owner_principal_type: if version == 3 {
+                r.opt_str(true, true)?
+            } else {
+                Some(Str::new())
+            },
+            owner_principal_name: if version == 3 {
+                r.opt_str(true, true)?
+            } else {
+                Some(Str::new())
+            },
+            renewers: r.structs(flexible, 3, version, CreatableRenewers::decode)?,
+            max_lifetime_ms: r.i64()?,
         };
-        let owner_principal_name = if version == 3 {
-            r.opt_str(true, true)?
-        } else {
-            Some(Str::new())
-        };
-        let renewers = r.structs(flexible, 3, version, CreatableRenewers::decode)?;
-        let max_lifetime_ms = r.i64()?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            owner_principal_type,
-            owner_principal_name,
-            renewers,
-            max_lifetime_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,15 +114,14 @@ pub struct CreatableRenewers {
 impl CreatableRenewers {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let principal_type = r.str(flexible)?;
-        let principal_name = r.str(flexible)?;
+        let this = Self {
+            principal_type: r.str(flexible)?,
+            principal_name: r.str(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            principal_type,
-            principal_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -64,41 +64,31 @@ impl Message for CreateDelegationTokenResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let principal_type = r.str(flexible)?;
-        let principal_name = r.str(flexible)?;
-        let token_requester_principal_type = if version == 3 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            error_code: r.i16()?,
+            principal_type: r.str(flexible)?,
+            principal_name: r.str(flexible)?,
+            token_requester_principal_type: if version == 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            token_requester_principal_name: if version == 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            issue_timestamp_ms: r.i64()?,
+            expiry_timestamp_ms: r.i64()?,
+            max_timestamp_ms: r.i64()?,
+            token_id: r.str(flexible)?,
+            hmac: r.bytes(flexible)?,
+            throttle_time_ms: r.i32()?,
         };
-        let token_requester_principal_name = if version == 3 {
-            r.str(true)?
-        } else {
-            Str::new()
-        };
-        let issue_timestamp_ms = r.i64()?;
-        let expiry_timestamp_ms = r.i64()?;
-        let max_timestamp_ms = r.i64()?;
-        let token_id = r.str(flexible)?;
-        let hmac = r.bytes(flexible)?;
-        let throttle_time_ms = r.i32()?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            principal_type,
-            principal_name,
-            token_requester_principal_type,
-            token_requester_principal_name,
-            issue_timestamp_ms,
-            expiry_timestamp_ms,
-            max_timestamp_ms,
-            token_id,
-            hmac,
-            throttle_time_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -23,17 +23,15 @@ impl Message for CreatePartitionsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let topics = r.structs(flexible, 7, version, CreatePartitionsTopic::decode)?;
-        let timeout_ms = r.i32()?;
-        let validate_only = r.bool()?;
+        let this = Self {
+            topics: r.structs(flexible, 7, version, CreatePartitionsTopic::decode)?,
+            timeout_ms: r.i32()?,
+            validate_only: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topics,
-            timeout_ms,
-            validate_only,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,23 +76,21 @@ impl Default for CreatePartitionsTopic {
 impl CreatePartitionsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let name = r.str(flexible)?;
-        let count = r.i32()?;
-        let assignments = r.opt_structs(
-            flexible,
-            true,
-            2,
-            version,
-            CreatePartitionsAssignment::decode,
-        )?;
+        let this = Self {
+            name: r.str(flexible)?,
+            count: r.i32()?,
+            assignments: r.opt_structs(
+                flexible,
+                true,
+                2,
+                version,
+                CreatePartitionsAssignment::decode,
+            )?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            count,
-            assignments,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -126,11 +122,13 @@ pub struct CreatePartitionsAssignment {
 impl CreatePartitionsAssignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let broker_ids = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            broker_ids: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { broker_ids })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,15 +21,14 @@ impl Message for CreatePartitionsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let results = r.structs(flexible, 5, version, CreatePartitionsTopicResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            results: r.structs(flexible, 5, version, CreatePartitionsTopicResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -63,17 +62,15 @@ pub struct CreatePartitionsTopicResult {
 impl CreatePartitionsTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let name = r.str(flexible)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

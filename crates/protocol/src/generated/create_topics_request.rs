@@ -33,17 +33,15 @@ impl Message for CreateTopicsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 5;
-        let topics = r.structs(flexible, 10, version, CreatableTopic::decode)?;
-        let timeout_ms = r.i32()?;
-        let validate_only = r.bool()?;
+        let this = Self {
+            topics: r.structs(flexible, 10, version, CreatableTopic::decode)?,
+            timeout_ms: r.i32()?,
+            validate_only: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topics,
-            timeout_ms,
-            validate_only,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -77,21 +75,17 @@ pub struct CreatableTopic {
 impl CreatableTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let name = r.str(flexible)?;
-        let num_partitions = r.i32()?;
-        let replication_factor = r.i16()?;
-        let assignments = r.structs(flexible, 6, version, CreatableReplicaAssignment::decode)?;
-        let configs = r.structs(flexible, 3, version, CreatableTopicConfig::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            num_partitions: r.i32()?,
+            replication_factor: r.i16()?,
+            assignments: r.structs(flexible, 6, version, CreatableReplicaAssignment::decode)?,
+            configs: r.structs(flexible, 3, version, CreatableTopicConfig::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            num_partitions,
-            replication_factor,
-            assignments,
-            configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -130,15 +124,14 @@ pub struct CreatableReplicaAssignment {
 impl CreatableReplicaAssignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let partition_index = r.i32()?;
-        let broker_ids = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            broker_ids: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            broker_ids,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -173,12 +166,14 @@ impl Default for CreatableTopicConfig {
 impl CreatableTopicConfig {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let name = r.str(flexible)?;
-        let value = r.opt_str(flexible, true)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            value: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

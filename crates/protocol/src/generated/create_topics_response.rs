@@ -23,15 +23,14 @@ impl Message for CreateTopicsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 5;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(flexible, 6, version, CreatableTopicResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(flexible, 6, version, CreatableTopicResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -90,37 +89,30 @@ impl Default for CreatableTopicResult {
 impl CreatableTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let name = r.str(flexible)?;
-        let topic_id = if version == 7 { r.uuid()? } else { Uuid::ZERO };
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let mut topic_config_error_code = 0;
-        let num_partitions = if version >= 5 { r.i32()? } else { -1 };
-        let replication_factor = if version >= 5 { r.i16()? } else { -1 };
-        let configs = if version >= 5 {
-            r.opt_structs(true, true, 6, version, CreatableTopicConfigs::decode)?
-        } else {
-            Some(Vec::new())
+        let mut this = Self {
+            name: r.str(flexible)?,
+            topic_id: if version == 7 { r.uuid()? } else { Uuid::ZERO },
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            topic_config_error_code: 0,
+            num_partitions: if version >= 5 { r.i32()? } else { -1 },
+            replication_factor: if version >= 5 { r.i16()? } else { -1 },
+            configs: if version >= 5 {
+                r.opt_structs(true, true, 6, version, CreatableTopicConfigs::decode)?
+            } else {
+                Some(Vec::new())
+            },
         };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 => topic_config_error_code = r.i16()?,
+                    0 => this.topic_config_error_code = r.i16()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            name,
-            topic_id,
-            error_code,
-            error_message,
-            topic_config_error_code,
-            num_partitions,
-            replication_factor,
-            configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -194,19 +186,15 @@ impl Default for CreatableTopicConfigs {
 
 impl CreatableTopicConfigs {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let value = r.opt_str(true, true)?;
-        let read_only = r.bool()?;
-        let config_source = r.i8()?;
-        let is_sensitive = r.bool()?;
+        let this = Self {
+            name: r.str(true)?,
+            value: r.opt_str(true, true)?,
+            read_only: r.bool()?,
+            config_source: r.i8()?,
+            is_sensitive: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            value,
-            read_only,
-            config_source,
-            is_sensitive,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,15 +22,13 @@ impl Message for DefaultPrincipalData {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let type_ = r.str(true)?;
-        let name = r.str(true)?;
-        let token_authenticated = r.bool()?;
+        let this = Self {
+            type_: r.str(true)?,
+            name: r.str(true)?,
+            token_authenticated: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            type_,
-            name,
-            token_authenticated,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -30,23 +30,17 @@ impl Message for DelegationTokenRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let owner = r.str(true)?;
-        let requester = r.str(true)?;
-        let renewers = r.strs(true)?;
-        let issue_timestamp = r.i64()?;
-        let max_timestamp = r.i64()?;
-        let expiration_timestamp = r.i64()?;
-        let token_id = r.str(true)?;
+        let this = Self {
+            owner: r.str(true)?,
+            requester: r.str(true)?,
+            renewers: r.strs(true)?,
+            issue_timestamp: r.i64()?,
+            max_timestamp: r.i64()?,
+            expiration_timestamp: r.i64()?,
+            token_id: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            owner,
-            requester,
-            renewers,
-            issue_timestamp,
-            max_timestamp,
-            expiration_timestamp,
-            token_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

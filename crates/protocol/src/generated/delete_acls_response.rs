@@ -21,15 +21,14 @@ impl Message for DeleteAclsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let filter_results = r.structs(flexible, 5, version, DeleteAclsFilterResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            filter_results: r.structs(flexible, 5, version, DeleteAclsFilterResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            filter_results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -73,17 +72,15 @@ impl Default for DeleteAclsFilterResult {
 impl DeleteAclsFilterResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let matching_acls = r.structs(flexible, 11, version, DeleteAclsMatchingAcl::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            matching_acls: r.structs(flexible, 11, version, DeleteAclsMatchingAcl::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            matching_acls,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -150,29 +147,21 @@ impl Default for DeleteAclsMatchingAcl {
 impl DeleteAclsMatchingAcl {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
-        let pattern_type = r.i8()?;
-        let principal = r.str(flexible)?;
-        let host = r.str(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+            pattern_type: r.i8()?,
+            principal: r.str(flexible)?,
+            host: r.str(flexible)?,
+            operation: r.i8()?,
+            permission_type: r.i8()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            resource_type,
-            resource_name,
-            pattern_type,
-            principal,
-            host,
-            operation,
-            permission_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

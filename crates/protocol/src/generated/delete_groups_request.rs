@@ -19,11 +19,13 @@ impl Message for DeleteGroupsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let groups_names = r.strs(flexible)?;
+        let this = Self {
+            groups_names: r.strs(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { groups_names })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

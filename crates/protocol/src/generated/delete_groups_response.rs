@@ -21,15 +21,14 @@ impl Message for DeleteGroupsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let results = r.structs(flexible, 4, version, DeletableGroupResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            results: r.structs(flexible, 4, version, DeletableGroupResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -63,21 +62,19 @@ pub struct DeletableGroupResult {
 impl DeletableGroupResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let group_id = r.str(flexible)?;
-        let error_code = r.i16()?;
-        let error_message = if version == 3 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(flexible)?,
+            error_code: r.i16()?,
+            error_message: if version == 3 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

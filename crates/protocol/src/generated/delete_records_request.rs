@@ -21,12 +21,14 @@ impl Message for DeleteRecordsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let topics = r.structs(flexible, 3, version, DeleteRecordsTopic::decode)?;
-        let timeout_ms = r.i32()?;
+        let this = Self {
+            topics: r.structs(flexible, 3, version, DeleteRecordsTopic::decode)?,
+            timeout_ms: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topics, timeout_ms })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -53,12 +55,14 @@ pub struct DeleteRecordsTopic {
 impl DeleteRecordsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 12, version, DeleteRecordsPartition::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.structs(flexible, 12, version, DeleteRecordsPartition::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -89,15 +93,14 @@ pub struct DeleteRecordsPartition {
 impl DeleteRecordsPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let partition_index = r.i32()?;
-        let offset = r.i64()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            offset: r.i64()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,15 +21,14 @@ impl Message for DeleteRecordsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(flexible, 3, version, DeleteRecordsTopicResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(flexible, 3, version, DeleteRecordsTopicResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -61,12 +60,14 @@ pub struct DeleteRecordsTopicResult {
 impl DeleteRecordsTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 14, version, DeleteRecordsPartitionResult::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.structs(flexible, 14, version, DeleteRecordsPartitionResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -99,17 +100,15 @@ pub struct DeleteRecordsPartitionResult {
 impl DeleteRecordsPartitionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let partition_index = r.i32()?;
-        let low_watermark = r.i64()?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            low_watermark: r.i64()?,
+            error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            low_watermark,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

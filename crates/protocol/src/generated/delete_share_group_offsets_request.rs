@@ -20,15 +20,17 @@ impl Message for DeleteShareGroupOffsetsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(
-            true,
-            2,
-            version,
-            DeleteShareGroupOffsetsRequestTopic::decode,
-        )?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(
+                true,
+                2,
+                version,
+                DeleteShareGroupOffsetsRequestTopic::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -58,9 +60,11 @@ pub struct DeleteShareGroupOffsetsRequestTopic {
 
 impl DeleteShareGroupOffsetsRequestTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic_name })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

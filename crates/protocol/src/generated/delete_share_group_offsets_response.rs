@@ -26,22 +26,19 @@ impl Message for DeleteShareGroupOffsetsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let responses = r.structs(
-            true,
-            21,
-            version,
-            DeleteShareGroupOffsetsResponseTopic::decode,
-        )?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            responses: r.structs(
+                true,
+                21,
+                version,
+                DeleteShareGroupOffsetsResponseTopic::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            responses,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -80,17 +77,14 @@ pub struct DeleteShareGroupOffsetsResponseTopic {
 
 impl DeleteShareGroupOffsetsResponseTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let topic_id = r.uuid()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            topic_id: r.uuid()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            topic_id,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,10 +22,12 @@ impl Message for DeleteShareGroupStateRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 18, version, DeleteStateData::decode)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 18, version, DeleteStateData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -52,13 +54,12 @@ pub struct DeleteStateData {
 
 impl DeleteStateData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 5, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 5, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -89,19 +90,18 @@ impl Default for PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let mut ottla_state_epoch = -1;
+        let mut this = Self {
+            partition: r.i32()?,
+            ottla_state_epoch: -1,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_state_epoch = r.i32()?,
+                10000 => this.ottla_state_epoch = r.i32()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            ottla_state_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

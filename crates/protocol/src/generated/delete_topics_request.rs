@@ -25,25 +25,23 @@ impl Message for DeleteTopicsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 4;
-        let topics = if version == 6 {
-            r.structs(true, 18, version, DeleteTopicState::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            topics: if version == 6 {
+                r.structs(true, 18, version, DeleteTopicState::decode)?
+            } else {
+                Vec::new()
+            },
+            topic_names: if version <= 5 {
+                r.strs(flexible)?
+            } else {
+                Vec::new()
+            },
+            timeout_ms: r.i32()?,
         };
-        let topic_names = if version <= 5 {
-            r.strs(flexible)?
-        } else {
-            Vec::new()
-        };
-        let timeout_ms = r.i32()?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topics,
-            topic_names,
-            timeout_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -83,10 +81,12 @@ pub struct DeleteTopicState {
 
 impl DeleteTopicState {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.opt_str(true, true)?;
-        let topic_id = r.uuid()?;
+        let this = Self {
+            name: r.opt_str(true, true)?,
+            topic_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, topic_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

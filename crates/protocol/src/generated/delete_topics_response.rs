@@ -23,15 +23,14 @@ impl Message for DeleteTopicsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 4;
-        let throttle_time_ms = r.i32()?;
-        let responses = r.structs(flexible, 4, version, DeletableTopicResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            responses: r.structs(flexible, 4, version, DeletableTopicResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            responses,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,23 +77,20 @@ impl Default for DeletableTopicResult {
 impl DeletableTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
-        let name = r.opt_str(flexible, version == 6)?;
-        let topic_id = if version == 6 { r.uuid()? } else { Uuid::ZERO };
-        let error_code = r.i16()?;
-        let error_message = if version >= 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            name: r.opt_str(flexible, version == 6)?,
+            topic_id: if version == 6 { r.uuid()? } else { Uuid::ZERO },
+            error_code: r.i16()?,
+            error_message: if version >= 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

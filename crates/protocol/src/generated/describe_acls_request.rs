@@ -45,25 +45,19 @@ impl Message for DescribeAclsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let resource_type_filter = r.i8()?;
-        let resource_name_filter = r.opt_str(flexible, true)?;
-        let pattern_type_filter = r.i8()?;
-        let principal_filter = r.opt_str(flexible, true)?;
-        let host_filter = r.opt_str(flexible, true)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let this = Self {
+            resource_type_filter: r.i8()?,
+            resource_name_filter: r.opt_str(flexible, true)?,
+            pattern_type_filter: r.i8()?,
+            principal_filter: r.opt_str(flexible, true)?,
+            host_filter: r.opt_str(flexible, true)?,
+            operation: r.i8()?,
+            permission_type: r.i8()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resource_type_filter,
-            resource_name_filter,
-            pattern_type_filter,
-            principal_filter,
-            host_filter,
-            operation,
-            permission_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -36,19 +36,16 @@ impl Message for DescribeAclsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let resources = r.structs(flexible, 5, version, DescribeAclsResource::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            resources: r.structs(flexible, 5, version, DescribeAclsResource::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            resources,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -102,19 +99,16 @@ impl Default for DescribeAclsResource {
 impl DescribeAclsResource {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
-        let pattern_type = r.i8()?;
-        let acls = r.structs(flexible, 5, version, AclDescription::decode)?;
+        let this = Self {
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+            pattern_type: r.i8()?,
+            acls: r.structs(flexible, 5, version, AclDescription::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resource_type,
-            resource_name,
-            pattern_type,
-            acls,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -150,19 +144,16 @@ pub struct AclDescription {
 impl AclDescription {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let principal = r.str(flexible)?;
-        let host = r.str(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let this = Self {
+            principal: r.str(flexible)?,
+            host: r.str(flexible)?,
+            operation: r.i8()?,
+            permission_type: r.i8()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            principal,
-            host,
-            operation,
-            permission_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,12 +21,14 @@ impl Message for DescribeClientQuotasRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let components = r.structs(flexible, 4, version, ComponentData::decode)?;
-        let strict = r.bool()?;
+        let this = Self {
+            components: r.structs(flexible, 4, version, ComponentData::decode)?,
+            strict: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { components, strict })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -65,17 +67,15 @@ impl Default for ComponentData {
 impl ComponentData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let entity_type = r.str(flexible)?;
-        let match_type = r.i8()?;
-        let match_ = r.opt_str(flexible, true)?;
+        let this = Self {
+            entity_type: r.str(flexible)?,
+            match_type: r.i8()?,
+            match_: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            entity_type,
-            match_type,
-            match_,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

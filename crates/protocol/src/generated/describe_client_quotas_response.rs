@@ -36,19 +36,16 @@ impl Message for DescribeClientQuotasResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let entries = r.opt_structs(flexible, true, 3, version, EntryData::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            entries: r.opt_structs(flexible, true, 3, version, EntryData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            entries,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -89,12 +86,14 @@ pub struct EntryData {
 impl EntryData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let entity = r.structs(flexible, 3, version, EntityData::decode)?;
-        let values = r.structs(flexible, 10, version, ValueData::decode)?;
+        let this = Self {
+            entity: r.structs(flexible, 3, version, EntityData::decode)?,
+            values: r.structs(flexible, 10, version, ValueData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { entity, values })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -129,15 +128,14 @@ impl Default for EntityData {
 impl EntityData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let entity_type = r.str(flexible)?;
-        let entity_name = r.opt_str(flexible, true)?;
+        let this = Self {
+            entity_type: r.str(flexible)?,
+            entity_name: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            entity_type,
-            entity_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -163,12 +161,14 @@ pub struct ValueData {
 impl ValueData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let key = r.str(flexible)?;
-        let value = r.f64()?;
+        let this = Self {
+            key: r.str(flexible)?,
+            value: r.f64()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { key, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -32,15 +32,13 @@ impl Message for DescribeClusterRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let include_cluster_authorized_operations = r.bool()?;
-        let endpoint_type = if version >= 1 { r.i8()? } else { 1 };
-        let include_fenced_brokers = if version == 2 { r.bool()? } else { false };
+        let this = Self {
+            include_cluster_authorized_operations: r.bool()?,
+            endpoint_type: if version >= 1 { r.i8()? } else { 1 },
+            include_fenced_brokers: if version == 2 { r.bool()? } else { false },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            include_cluster_authorized_operations,
-            endpoint_type,
-            include_fenced_brokers,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -47,25 +47,18 @@ impl Message for DescribeClusterResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let endpoint_type = if version >= 1 { r.i8()? } else { 1 };
-        let cluster_id = r.str(true)?;
-        let controller_id = r.i32()?;
-        let brokers = r.structs(true, 11, version, DescribeClusterBroker::decode)?;
-        let cluster_authorized_operations = r.i32()?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            endpoint_type: if version >= 1 { r.i8()? } else { 1 },
+            cluster_id: r.str(true)?,
+            controller_id: r.i32()?,
+            brokers: r.structs(true, 11, version, DescribeClusterBroker::decode)?,
+            cluster_authorized_operations: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            endpoint_type,
-            cluster_id,
-            controller_id,
-            brokers,
-            cluster_authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -112,19 +105,15 @@ pub struct DescribeClusterBroker {
 
 impl DescribeClusterBroker {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
-        let rack = r.opt_str(true, true)?;
-        let is_fenced = if version == 2 { r.bool()? } else { false };
+        let this = Self {
+            broker_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+            rack: r.opt_str(true, true)?,
+            is_fenced: if version == 2 { r.bool()? } else { false },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            broker_id,
-            host,
-            port,
-            rack,
-            is_fenced,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

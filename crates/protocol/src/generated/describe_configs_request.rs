@@ -23,17 +23,15 @@ impl Message for DescribeConfigsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let resources = r.structs(flexible, 4, version, DescribeConfigsResource::decode)?;
-        let include_synonyms = r.bool()?;
-        let include_documentation = if version >= 3 { r.bool()? } else { false };
+        let this = Self {
+            resources: r.structs(flexible, 4, version, DescribeConfigsResource::decode)?,
+            include_synonyms: r.bool()?,
+            include_documentation: if version >= 3 { r.bool()? } else { false },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resources,
-            include_synonyms,
-            include_documentation,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -85,17 +83,15 @@ impl Default for DescribeConfigsResource {
 impl DescribeConfigsResource {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
-        let configuration_keys = r.opt_strs(flexible, true)?;
+        let this = Self {
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+            configuration_keys: r.opt_strs(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            resource_type,
-            resource_name,
-            configuration_keys,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

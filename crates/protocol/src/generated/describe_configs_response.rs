@@ -21,15 +21,14 @@ impl Message for DescribeConfigsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let throttle_time_ms = r.i32()?;
-        let results = r.structs(flexible, 7, version, DescribeConfigsResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            results: r.structs(flexible, 7, version, DescribeConfigsResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -79,21 +78,17 @@ impl Default for DescribeConfigsResult {
 impl DescribeConfigsResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
-        let configs = r.structs(flexible, 9, version, DescribeConfigsResourceResult::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+            configs: r.structs(flexible, 9, version, DescribeConfigsResourceResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            resource_type,
-            resource_name,
-            configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -163,31 +158,24 @@ impl Default for DescribeConfigsResourceResult {
 impl DescribeConfigsResourceResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let name = r.str(flexible)?;
-        let value = r.opt_str(flexible, true)?;
-        let read_only = r.bool()?;
-        let config_source = r.i8()?;
-        let is_sensitive = r.bool()?;
-        let synonyms = r.structs(flexible, 4, version, DescribeConfigsSynonym::decode)?;
-        let config_type = if version >= 3 { r.i8()? } else { 0 };
-        let documentation = if version >= 3 {
-            r.opt_str(flexible, true)?
-        } else {
-            Some(Str::new())
+        let this = Self {
+            name: r.str(flexible)?,
+            value: r.opt_str(flexible, true)?,
+            read_only: r.bool()?,
+            config_source: r.i8()?,
+            is_sensitive: r.bool()?,
+            synonyms: r.structs(flexible, 4, version, DescribeConfigsSynonym::decode)?,
+            config_type: if version >= 3 { r.i8()? } else { 0 },
+            documentation: if version >= 3 {
+                r.opt_str(flexible, true)?
+            } else {
+                Some(Str::new())
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            value,
-            read_only,
-            config_source,
-            is_sensitive,
-            synonyms,
-            config_type,
-            documentation,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -250,17 +238,15 @@ impl Default for DescribeConfigsSynonym {
 impl DescribeConfigsSynonym {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let name = r.str(flexible)?;
-        let value = r.opt_str(flexible, true)?;
-        let source = r.i8()?;
+        let this = Self {
+            name: r.str(flexible)?,
+            value: r.opt_str(flexible, true)?,
+            source: r.i8()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            value,
-            source,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -27,17 +27,19 @@ impl Message for DescribeDelegationTokenRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let owners = r.opt_structs(
-            flexible,
-            true,
-            3,
-            version,
-            DescribeDelegationTokenOwner::decode,
-        )?;
+        let this = Self {
+            owners: r.opt_structs(
+                flexible,
+                true,
+                3,
+                version,
+                DescribeDelegationTokenOwner::decode,
+            )?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { owners })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -70,15 +72,14 @@ pub struct DescribeDelegationTokenOwner {
 impl DescribeDelegationTokenOwner {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let principal_type = r.str(flexible)?;
-        let principal_name = r.str(flexible)?;
+        let this = Self {
+            principal_type: r.str(flexible)?,
+            principal_name: r.str(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            principal_type,
-            principal_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -25,17 +25,15 @@ impl Message for DescribeDelegationTokenResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let tokens = r.structs(flexible, 30, version, DescribedDelegationToken::decode)?;
-        let throttle_time_ms = r.i32()?;
+        let this = Self {
+            error_code: r.i16()?,
+            tokens: r.structs(flexible, 30, version, DescribedDelegationToken::decode)?,
+            throttle_time_ms: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            tokens,
-            throttle_time_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -106,44 +104,35 @@ impl std::fmt::Debug for DescribedDelegationToken {
 impl DescribedDelegationToken {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let principal_type = r.str(flexible)?;
-        let principal_name = r.str(flexible)?;
-        let token_requester_principal_type = if version == 3 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            principal_type: r.str(flexible)?,
+            principal_name: r.str(flexible)?,
+            token_requester_principal_type: if version == 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            token_requester_principal_name: if version == 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            issue_timestamp: r.i64()?,
+            expiry_timestamp: r.i64()?,
+            max_timestamp: r.i64()?,
+            token_id: r.str(flexible)?,
+            hmac: r.bytes(flexible)?,
+            renewers: r.structs(
+                flexible,
+                3,
+                version,
+                DescribedDelegationTokenRenewer::decode,
+            )?,
         };
-        let token_requester_principal_name = if version == 3 {
-            r.str(true)?
-        } else {
-            Str::new()
-        };
-        let issue_timestamp = r.i64()?;
-        let expiry_timestamp = r.i64()?;
-        let max_timestamp = r.i64()?;
-        let token_id = r.str(flexible)?;
-        let hmac = r.bytes(flexible)?;
-        let renewers = r.structs(
-            flexible,
-            3,
-            version,
-            DescribedDelegationTokenRenewer::decode,
-        )?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            principal_type,
-            principal_name,
-            token_requester_principal_type,
-            token_requester_principal_name,
-            issue_timestamp,
-            expiry_timestamp,
-            max_timestamp,
-            token_id,
-            hmac,
-            renewers,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -216,15 +205,14 @@ pub struct DescribedDelegationTokenRenewer {
 impl DescribedDelegationTokenRenewer {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let principal_type = r.str(flexible)?;
-        let principal_name = r.str(flexible)?;
+        let this = Self {
+            principal_type: r.str(flexible)?,
+            principal_name: r.str(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            principal_type,
-            principal_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

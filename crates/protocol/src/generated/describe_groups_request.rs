@@ -21,15 +21,14 @@ impl Message for DescribeGroupsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 5;
-        let groups = r.strs(flexible)?;
-        let include_authorized_operations = if version >= 3 { r.bool()? } else { false };
+        let this = Self {
+            groups: r.strs(flexible)?,
+            include_authorized_operations: if version >= 3 { r.bool()? } else { false },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            groups,
-            include_authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

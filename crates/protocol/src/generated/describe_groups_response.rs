@@ -23,15 +23,14 @@ impl Message for DescribeGroupsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 5;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let groups = r.structs(flexible, 12, version, DescribedGroup::decode)?;
+        let this = Self {
+            throttle_time_ms: if version >= 1 { r.i32()? } else { 0 },
+            groups: r.structs(flexible, 12, version, DescribedGroup::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -87,31 +86,24 @@ impl Default for DescribedGroup {
 impl DescribedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let error_code = r.i16()?;
-        let error_message = if version == 6 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: if version == 6 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            group_id: r.str(flexible)?,
+            group_state: r.str(flexible)?,
+            protocol_type: r.str(flexible)?,
+            protocol_data: r.str(flexible)?,
+            members: r.structs(flexible, 7, version, DescribedGroupMember::decode)?,
+            authorized_operations: if version >= 3 { r.i32()? } else { i32::MIN },
         };
-        let group_id = r.str(flexible)?;
-        let group_state = r.str(flexible)?;
-        let protocol_type = r.str(flexible)?;
-        let protocol_data = r.str(flexible)?;
-        let members = r.structs(flexible, 7, version, DescribedGroupMember::decode)?;
-        let authorized_operations = if version >= 3 { r.i32()? } else { i32::MIN };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            group_id,
-            group_state,
-            protocol_type,
-            protocol_data,
-            members,
-            authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -183,27 +175,22 @@ pub struct DescribedGroupMember {
 impl DescribedGroupMember {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 4 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 4 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            client_id: r.str(flexible)?,
+            client_host: r.str(flexible)?,
+            member_metadata: r.bytes(flexible)?,
+            member_assignment: r.bytes(flexible)?,
         };
-        let client_id = r.str(flexible)?;
-        let client_host = r.str(flexible)?;
-        let member_metadata = r.bytes(flexible)?;
-        let member_assignment = r.bytes(flexible)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            member_id,
-            group_instance_id,
-            client_id,
-            client_host,
-            member_metadata,
-            member_assignment,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -27,11 +27,13 @@ impl Message for DescribeLogDirsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let topics = r.opt_structs(flexible, true, 3, version, DescribableLogDirTopic::decode)?;
+        let this = Self {
+            topics: r.opt_structs(flexible, true, 3, version, DescribableLogDirTopic::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -64,12 +66,14 @@ pub struct DescribableLogDirTopic {
 impl DescribableLogDirTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let topic = r.str(flexible)?;
-        let partitions = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            topic: r.str(flexible)?,
+            partitions: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topic, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

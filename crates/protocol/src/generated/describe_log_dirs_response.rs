@@ -23,17 +23,15 @@ impl Message for DescribeLogDirsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 3 { r.i16()? } else { 0 };
-        let results = r.structs(flexible, 5, version, DescribeLogDirsResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: if version >= 3 { r.i16()? } else { 0 },
+            results: r.structs(flexible, 5, version, DescribeLogDirsResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -89,23 +87,18 @@ impl Default for DescribeLogDirsResult {
 impl DescribeLogDirsResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let log_dir = r.str(flexible)?;
-        let topics = r.structs(flexible, 3, version, DescribeLogDirsTopic::decode)?;
-        let total_bytes = if version >= 4 { r.i64()? } else { -1 };
-        let usable_bytes = if version >= 4 { r.i64()? } else { -1 };
-        let is_cordoned = if version == 5 { r.bool()? } else { false };
+        let this = Self {
+            error_code: r.i16()?,
+            log_dir: r.str(flexible)?,
+            topics: r.structs(flexible, 3, version, DescribeLogDirsTopic::decode)?,
+            total_bytes: if version >= 4 { r.i64()? } else { -1 },
+            usable_bytes: if version >= 4 { r.i64()? } else { -1 },
+            is_cordoned: if version == 5 { r.bool()? } else { false },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            log_dir,
-            topics,
-            total_bytes,
-            usable_bytes,
-            is_cordoned,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -146,12 +139,14 @@ pub struct DescribeLogDirsTopic {
 impl DescribeLogDirsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 21, version, DescribeLogDirsPartition::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.structs(flexible, 21, version, DescribeLogDirsPartition::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -186,19 +181,16 @@ pub struct DescribeLogDirsPartition {
 impl DescribeLogDirsPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
-        let partition_index = r.i32()?;
-        let partition_size = r.i64()?;
-        let offset_lag = r.i64()?;
-        let is_future_key = r.bool()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            partition_size: r.i64()?,
+            offset_lag: r.i64()?,
+            is_future_key: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            partition_size,
-            offset_lag,
-            is_future_key,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -18,9 +18,11 @@ impl Message for DescribeProducersRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topics = r.structs(true, 3, version, TopicRequest::decode)?;
+        let this = Self {
+            topics: r.structs(true, 3, version, TopicRequest::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -42,13 +44,12 @@ pub struct TopicRequest {
 
 impl TopicRequest {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partition_indexes = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            name: r.str(true)?,
+            partition_indexes: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            partition_indexes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,13 +20,12 @@ impl Message for DescribeProducersResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(true, 3, version, TopicResponse::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(true, 3, version, TopicResponse::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -49,10 +48,12 @@ pub struct TopicResponse {
 
 impl TopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 9, version, PartitionResponse::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 9, version, PartitionResponse::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,17 +79,14 @@ pub struct PartitionResponse {
 
 impl PartitionResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let active_producers = r.structs(true, 37, version, ProducerState::decode)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            active_producers: r.structs(true, 37, version, ProducerState::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            error_message,
-            active_producers,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -138,21 +136,16 @@ impl Default for ProducerState {
 
 impl ProducerState {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i32()?;
-        let last_sequence = r.i32()?;
-        let last_timestamp = r.i64()?;
-        let coordinator_epoch = r.i32()?;
-        let current_txn_start_offset = r.i64()?;
+        let this = Self {
+            producer_id: r.i64()?,
+            producer_epoch: r.i32()?,
+            last_sequence: r.i32()?,
+            last_timestamp: r.i64()?,
+            coordinator_epoch: r.i32()?,
+            current_txn_start_offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            producer_id,
-            producer_epoch,
-            last_sequence,
-            last_timestamp,
-            coordinator_epoch,
-            current_txn_start_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -18,9 +18,11 @@ impl Message for DescribeQuorumRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topics = r.structs(true, 3, version, TopicData::decode)?;
+        let this = Self {
+            topics: r.structs(true, 3, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -42,13 +44,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partitions = r.structs(true, 5, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partitions: r.structs(true, 5, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,9 +69,11 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
+        let this = Self {
+            partition_index: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { partition_index })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

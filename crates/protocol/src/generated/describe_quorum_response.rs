@@ -37,25 +37,22 @@ impl Message for DescribeQuorumResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let error_message = if version == 2 {
-            r.opt_str(true, true)?
-        } else {
-            Some(Str::new())
-        };
-        let topics = r.structs(true, 3, version, TopicData::decode)?;
-        let nodes = if version == 2 {
-            r.structs(true, 6, version, Node::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: if version == 2 {
+                r.opt_str(true, true)?
+            } else {
+                Some(Str::new())
+            },
+            topics: r.structs(true, 3, version, TopicData::decode)?,
+            nodes: if version == 2 {
+                r.structs(true, 6, version, Node::decode)?
+            } else {
+                Vec::new()
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            topics,
-            nodes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -94,13 +91,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partitions = r.structs(true, 25, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partitions: r.structs(true, 25, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -149,29 +145,22 @@ impl Default for PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = if version == 2 {
-            r.opt_str(true, true)?
-        } else {
-            Some(Str::new())
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            error_message: if version == 2 {
+                r.opt_str(true, true)?
+            } else {
+                Some(Str::new())
+            },
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+            high_watermark: r.i64()?,
+            current_voters: r.structs(true, 13, version, ReplicaState::decode)?,
+            observers: r.structs(true, 13, version, ReplicaState::decode)?,
         };
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let high_watermark = r.i64()?;
-        let current_voters = r.structs(true, 13, version, ReplicaState::decode)?;
-        let observers = r.structs(true, 13, version, ReplicaState::decode)?;
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            error_message,
-            leader_id,
-            leader_epoch,
-            high_watermark,
-            current_voters,
-            observers,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -224,19 +213,15 @@ impl Default for ReplicaState {
 
 impl ReplicaState {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let replica_id = r.i32()?;
-        let replica_directory_id = if version == 2 { r.uuid()? } else { Uuid::ZERO };
-        let log_end_offset = r.i64()?;
-        let last_fetch_timestamp = if version >= 1 { r.i64()? } else { -1 };
-        let last_caught_up_timestamp = if version >= 1 { r.i64()? } else { -1 };
+        let this = Self {
+            replica_id: r.i32()?,
+            replica_directory_id: if version == 2 { r.uuid()? } else { Uuid::ZERO },
+            log_end_offset: r.i64()?,
+            last_fetch_timestamp: if version >= 1 { r.i64()? } else { -1 },
+            last_caught_up_timestamp: if version >= 1 { r.i64()? } else { -1 },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            replica_id,
-            replica_directory_id,
-            log_end_offset,
-            last_fetch_timestamp,
-            last_caught_up_timestamp,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -272,10 +257,12 @@ pub struct Node {
 
 impl Node {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let listeners = r.structs(true, 5, version, Listener::decode)?;
+        let this = Self {
+            node_id: r.i32()?,
+            listeners: r.structs(true, 5, version, Listener::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { node_id, listeners })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -299,11 +286,13 @@ pub struct Listener {
 
 impl Listener {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

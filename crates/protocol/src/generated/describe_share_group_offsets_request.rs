@@ -20,24 +20,23 @@ impl Message for DescribeShareGroupOffsetsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let groups = r.structs(
-            true,
-            3,
-            version,
-            DescribeShareGroupOffsetsRequestGroup::decode,
-        )?;
-        let mut ottla_wants_given_up = false;
+        let mut this = Self {
+            groups: r.structs(
+                true,
+                3,
+                version,
+                DescribeShareGroupOffsetsRequestGroup::decode,
+            )?,
+            ottla_wants_given_up: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_wants_given_up = r.bool()?,
+                10000 => this.ottla_wants_given_up = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            groups,
-            ottla_wants_given_up,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -79,16 +78,18 @@ impl Default for DescribeShareGroupOffsetsRequestGroup {
 
 impl DescribeShareGroupOffsetsRequestGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let topics = r.opt_structs(
-            true,
-            true,
-            3,
-            version,
-            DescribeShareGroupOffsetsRequestTopic::decode,
-        )?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.opt_structs(
+                true,
+                true,
+                3,
+                version,
+                DescribeShareGroupOffsetsRequestTopic::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -121,13 +122,12 @@ pub struct DescribeShareGroupOffsetsRequestTopic {
 
 impl DescribeShareGroupOffsetsRequestTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,18 +22,17 @@ impl Message for DescribeShareGroupOffsetsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let groups = r.structs(
-            true,
-            6,
-            version,
-            DescribeShareGroupOffsetsResponseGroup::decode,
-        )?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            groups: r.structs(
+                true,
+                6,
+                version,
+                DescribeShareGroupOffsetsResponseGroup::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -65,22 +64,19 @@ pub struct DescribeShareGroupOffsetsResponseGroup {
 
 impl DescribeShareGroupOffsetsResponseGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let topics = r.structs(
-            true,
-            19,
-            version,
-            DescribeShareGroupOffsetsResponseTopic::decode,
-        )?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(
+                true,
+                19,
+                version,
+                DescribeShareGroupOffsetsResponseTopic::decode,
+            )?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            topics,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -120,20 +116,18 @@ pub struct DescribeShareGroupOffsetsResponseTopic {
 
 impl DescribeShareGroupOffsetsResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(
-            true,
-            20,
-            version,
-            DescribeShareGroupOffsetsResponsePartition::decode,
-        )?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            topic_id: r.uuid()?,
+            partitions: r.structs(
+                true,
+                20,
+                version,
+                DescribeShareGroupOffsetsResponsePartition::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -192,32 +186,27 @@ impl Default for DescribeShareGroupOffsetsResponsePartition {
 
 impl DescribeShareGroupOffsetsResponsePartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let start_offset = r.i64()?;
-        let leader_epoch = r.i32()?;
-        let lag = if version == 1 { r.i64()? } else { -1 };
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let mut ottla_given_up = Vec::new();
-        let mut ottla_given_up_at = 0;
+        let mut this = Self {
+            partition_index: r.i32()?,
+            start_offset: r.i64()?,
+            leader_epoch: r.i32()?,
+            lag: if version == 1 { r.i64()? } else { -1 },
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            ottla_given_up: Vec::new(),
+            ottla_given_up_at: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_given_up = r.structs(true, 10, version, OttlaGivenUp::decode)?,
-                10001 => ottla_given_up_at = r.i64()?,
+                10000 => {
+                    this.ottla_given_up = r.structs(true, 10, version, OttlaGivenUp::decode)?
+                }
+                10001 => this.ottla_given_up_at = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition_index,
-            start_offset,
-            leader_epoch,
-            lag,
-            error_code,
-            error_message,
-            ottla_given_up,
-            ottla_given_up_at,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -262,10 +251,12 @@ pub struct OttlaGivenUp {
 
 impl OttlaGivenUp {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let cause = r.str(true)?;
-        let records = r.i64()?;
+        let this = Self {
+            cause: r.str(true)?,
+            records: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { cause, records })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -32,19 +32,17 @@ impl Message for DescribeTopicPartitionsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topics = r.structs(true, 2, version, TopicRequest::decode)?;
-        let response_partition_limit = r.i32()?;
-        let cursor = if r.present()? {
-            Some(Cursor::decode(r, version)?)
-        } else {
-            None
+        let this = Self {
+            topics: r.structs(true, 2, version, TopicRequest::decode)?,
+            response_partition_limit: r.i32()?,
+            cursor: if r.present()? {
+                Some(Cursor::decode(r, version)?)
+            } else {
+                None
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            topics,
-            response_partition_limit,
-            cursor,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -69,9 +67,9 @@ pub struct TopicRequest {
 
 impl TopicRequest {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
+        let this = Self { name: r.str(true)? };
         r.skip_tags()?;
-        Ok(Self { name })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -92,13 +90,12 @@ pub struct Cursor {
 
 impl Cursor {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partition_index = r.i32()?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partition_index: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partition_index,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -24,24 +24,22 @@ impl Message for DescribeTopicPartitionsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(
-            true,
-            26,
-            version,
-            DescribeTopicPartitionsResponseTopic::decode,
-        )?;
-        let next_cursor = if r.present()? {
-            Some(Cursor::decode(r, version)?)
-        } else {
-            None
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(
+                true,
+                26,
+                version,
+                DescribeTopicPartitionsResponseTopic::decode,
+            )?,
+            next_cursor: if r.present()? {
+                Some(Cursor::decode(r, version)?)
+            } else {
+                None
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-            next_cursor,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -94,26 +92,21 @@ impl Default for DescribeTopicPartitionsResponseTopic {
 
 impl DescribeTopicPartitionsResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let name = r.opt_str(true, true)?;
-        let topic_id = r.uuid()?;
-        let is_internal = r.bool()?;
-        let partitions = r.structs(
-            true,
-            20,
-            version,
-            DescribeTopicPartitionsResponsePartition::decode,
-        )?;
-        let topic_authorized_operations = r.i32()?;
+        let this = Self {
+            error_code: r.i16()?,
+            name: r.opt_str(true, true)?,
+            topic_id: r.uuid()?,
+            is_internal: r.bool()?,
+            partitions: r.structs(
+                true,
+                20,
+                version,
+                DescribeTopicPartitionsResponsePartition::decode,
+            )?,
+            topic_authorized_operations: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            name,
-            topic_id,
-            is_internal,
-            partitions,
-            topic_authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -179,27 +172,19 @@ impl Default for DescribeTopicPartitionsResponsePartition {
 
 impl DescribeTopicPartitionsResponsePartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let partition_index = r.i32()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let replica_nodes = r.numbers(true, Reader::i32)?;
-        let isr_nodes = r.numbers(true, Reader::i32)?;
-        let eligible_leader_replicas = r.opt_numbers(true, true, Reader::i32)?;
-        let last_known_elr = r.opt_numbers(true, true, Reader::i32)?;
-        let offline_replicas = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            error_code: r.i16()?,
+            partition_index: r.i32()?,
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+            replica_nodes: r.numbers(true, Reader::i32)?,
+            isr_nodes: r.numbers(true, Reader::i32)?,
+            eligible_leader_replicas: r.opt_numbers(true, true, Reader::i32)?,
+            last_known_elr: r.opt_numbers(true, true, Reader::i32)?,
+            offline_replicas: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            partition_index,
-            leader_id,
-            leader_epoch,
-            replica_nodes,
-            isr_nodes,
-            eligible_leader_replicas,
-            last_known_elr,
-            offline_replicas,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -240,13 +225,12 @@ pub struct Cursor {
 
 impl Cursor {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partition_index = r.i32()?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partition_index: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partition_index,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

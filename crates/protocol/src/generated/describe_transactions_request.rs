@@ -18,9 +18,11 @@ impl Message for DescribeTransactionsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let transactional_ids = r.strs(true)?;
+        let this = Self {
+            transactional_ids: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { transactional_ids })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

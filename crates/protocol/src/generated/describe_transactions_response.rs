@@ -20,13 +20,12 @@ impl Message for DescribeTransactionsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let transaction_states = r.structs(true, 28, version, TransactionState::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            transaction_states: r.structs(true, 28, version, TransactionState::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            transaction_states,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -66,25 +65,18 @@ pub struct TransactionState {
 
 impl TransactionState {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let transactional_id = r.str(true)?;
-        let transaction_state = r.str(true)?;
-        let transaction_timeout_ms = r.i32()?;
-        let transaction_start_time_ms = r.i64()?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let topics = r.structs(true, 3, version, TopicData::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            transactional_id: r.str(true)?,
+            transaction_state: r.str(true)?,
+            transaction_timeout_ms: r.i32()?,
+            transaction_start_time_ms: r.i64()?,
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            topics: r.structs(true, 3, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            transactional_id,
-            transaction_state,
-            transaction_timeout_ms,
-            transaction_start_time_ms,
-            producer_id,
-            producer_epoch,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -120,10 +112,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -26,9 +26,11 @@ impl Message for DescribeUserScramCredentialsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let users = r.opt_structs(true, true, 2, version, UserName::decode)?;
+        let this = Self {
+            users: r.opt_structs(true, true, 2, version, UserName::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { users })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -55,9 +57,9 @@ pub struct UserName {
 
 impl UserName {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
+        let this = Self { name: r.str(true)? };
         r.skip_tags()?;
-        Ok(Self { name })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -35,17 +35,14 @@ impl Message for DescribeUserScramCredentialsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let results = r.structs(true, 6, version, DescribeUserScramCredentialsResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            results: r.structs(true, 6, version, DescribeUserScramCredentialsResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -95,17 +92,14 @@ impl Default for DescribeUserScramCredentialsResult {
 
 impl DescribeUserScramCredentialsResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let user = r.str(true)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let credential_infos = r.structs(true, 6, version, CredentialInfo::decode)?;
+        let this = Self {
+            user: r.str(true)?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            credential_infos: r.structs(true, 6, version, CredentialInfo::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            user,
-            error_code,
-            error_message,
-            credential_infos,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -139,13 +133,12 @@ pub struct CredentialInfo {
 
 impl CredentialInfo {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let mechanism = r.i8()?;
-        let iterations = r.i32()?;
+        let this = Self {
+            mechanism: r.i8()?,
+            iterations: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            mechanism,
-            iterations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

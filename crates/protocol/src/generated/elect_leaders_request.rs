@@ -33,18 +33,15 @@ impl Message for ElectLeadersRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let election_type = if version >= 1 { r.i8()? } else { 0 };
-        let topic_partitions =
-            r.opt_structs(flexible, true, 3, version, TopicPartitions::decode)?;
-        let timeout_ms = r.i32()?;
+        let this = Self {
+            election_type: if version >= 1 { r.i8()? } else { 0 },
+            topic_partitions: r.opt_structs(flexible, true, 3, version, TopicPartitions::decode)?,
+            timeout_ms: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            election_type,
-            topic_partitions,
-            timeout_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -86,12 +83,14 @@ pub struct TopicPartitions {
 impl TopicPartitions {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let topic = r.str(flexible)?;
-        let partitions = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            topic: r.str(flexible)?,
+            partitions: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topic, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

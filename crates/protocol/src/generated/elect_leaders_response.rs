@@ -23,18 +23,20 @@ impl Message for ElectLeadersResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 1 { r.i16()? } else { 0 };
-        let replica_election_results =
-            r.structs(flexible, 3, version, ReplicaElectionResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: if version >= 1 { r.i16()? } else { 0 },
+            replica_election_results: r.structs(
+                flexible,
+                3,
+                version,
+                ReplicaElectionResult::decode,
+            )?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            replica_election_results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -74,15 +76,14 @@ pub struct ReplicaElectionResult {
 impl ReplicaElectionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let topic = r.str(flexible)?;
-        let partition_result = r.structs(flexible, 8, version, PartitionResult::decode)?;
+        let this = Self {
+            topic: r.str(flexible)?,
+            partition_result: r.structs(flexible, 8, version, PartitionResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic,
-            partition_result,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -125,17 +126,15 @@ impl Default for PartitionResult {
 impl PartitionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 2;
-        let partition_id = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
+        let this = Self {
+            partition_id: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_id,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -25,21 +25,19 @@ impl Message for EndQuorumEpochRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let cluster_id = r.opt_str(flexible, true)?;
-        let topics = r.structs(flexible, 3, version, TopicData::decode)?;
-        let leader_endpoints = if version == 1 {
-            r.structs(true, 5, version, LeaderEndpoint::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            cluster_id: r.opt_str(flexible, true)?,
+            topics: r.structs(flexible, 3, version, TopicData::decode)?,
+            leader_endpoints: if version == 1 {
+                r.structs(true, 5, version, LeaderEndpoint::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            cluster_id,
-            topics,
-            leader_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -79,15 +77,14 @@ pub struct TopicData {
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let topic_name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 14, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(flexible)?,
+            partitions: r.structs(flexible, 14, version, PartitionData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -119,29 +116,25 @@ pub struct PartitionData {
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let partition_index = r.i32()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let preferred_successors = if version == 0 {
-            r.numbers(false, Reader::i32)?
-        } else {
-            Vec::new()
-        };
-        let preferred_candidates = if version == 1 {
-            r.structs(true, 21, version, ReplicaInfo::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            partition_index: r.i32()?,
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+            preferred_successors: if version == 0 {
+                r.numbers(false, Reader::i32)?
+            } else {
+                Vec::new()
+            },
+            preferred_candidates: if version == 1 {
+                r.structs(true, 21, version, ReplicaInfo::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            leader_id,
-            leader_epoch,
-            preferred_successors,
-            preferred_candidates,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -178,13 +171,12 @@ pub struct ReplicaInfo {
 
 impl ReplicaInfo {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let candidate_id = r.i32()?;
-        let candidate_directory_id = r.uuid()?;
+        let this = Self {
+            candidate_id: r.i32()?,
+            candidate_directory_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            candidate_id,
-            candidate_directory_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -208,11 +200,13 @@ pub struct LeaderEndpoint {
 
 impl LeaderEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -15,8 +15,9 @@ impl Message for EndTransactionRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
+        let this = Self {};
         r.skip_tags()?;
-        Ok(Self {})
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

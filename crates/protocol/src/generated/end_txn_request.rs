@@ -25,19 +25,16 @@ impl Message for EndTxnRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let transactional_id = r.str(flexible)?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let committed = r.bool()?;
+        let this = Self {
+            transactional_id: r.str(flexible)?,
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            committed: r.bool()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            transactional_id,
-            producer_id,
-            producer_epoch,
-            committed,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

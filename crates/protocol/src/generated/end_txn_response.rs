@@ -36,19 +36,16 @@ impl Message for EndTxnResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let producer_id = if version == 5 { r.i64()? } else { -1 };
-        let producer_epoch = if version == 5 { r.i16()? } else { -1 };
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            producer_id: if version == 5 { r.i64()? } else { -1 },
+            producer_epoch: if version == 5 { r.i16()? } else { -1 },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            producer_id,
-            producer_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

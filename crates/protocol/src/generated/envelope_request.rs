@@ -43,15 +43,13 @@ impl Message for EnvelopeRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let request_data = r.bytes(true)?;
-        let request_principal = r.opt_bytes(true, true)?;
-        let client_host_address = r.bytes(true)?;
+        let this = Self {
+            request_data: r.bytes(true)?,
+            request_principal: r.opt_bytes(true, true)?,
+            client_host_address: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            request_data,
-            request_principal,
-            client_host_address,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

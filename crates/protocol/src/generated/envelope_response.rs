@@ -30,13 +30,12 @@ impl Message for EnvelopeResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let response_data = r.opt_bytes(true, true)?;
-        let error_code = r.i16()?;
+        let this = Self {
+            response_data: r.opt_bytes(true, true)?,
+            error_code: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            response_data,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -31,15 +31,14 @@ impl Message for ExpireDelegationTokenRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let hmac = r.bytes(flexible)?;
-        let expiry_time_period_ms = r.i64()?;
+        let this = Self {
+            hmac: r.bytes(flexible)?,
+            expiry_time_period_ms: r.i64()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            hmac,
-            expiry_time_period_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

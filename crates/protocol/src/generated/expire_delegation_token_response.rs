@@ -23,17 +23,15 @@ impl Message for ExpireDelegationTokenResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let error_code = r.i16()?;
-        let expiry_timestamp_ms = r.i64()?;
-        let throttle_time_ms = r.i32()?;
+        let this = Self {
+            error_code: r.i16()?,
+            expiry_timestamp_ms: r.i64()?,
+            throttle_time_ms: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            expiry_timestamp_ms,
-            throttle_time_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,13 +20,12 @@ impl Message for FeatureLevelRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let name = r.str(true)?;
-        let feature_level = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            feature_level: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            feature_level,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -68,56 +68,43 @@ impl Message for FetchRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 12;
-        let mut cluster_id = None;
-        let replica_id = if version <= 14 { r.i32()? } else { -1 };
-        let mut replica_state = ReplicaState::default();
-        let max_wait_ms = r.i32()?;
-        let min_bytes = r.i32()?;
-        let max_bytes = r.i32()?;
-        let isolation_level = r.i8()?;
-        let session_id = if version >= 7 { r.i32()? } else { 0 };
-        let session_epoch = if version >= 7 { r.i32()? } else { -1 };
-        let topics = r.structs(flexible, 3, version, FetchTopic::decode)?;
-        let forgotten_topics_data = if version >= 7 {
-            r.structs(flexible, 3, version, ForgottenTopic::decode)?
-        } else {
-            Vec::new()
+        let mut this = Self {
+            cluster_id: None,
+            replica_id: if version <= 14 { r.i32()? } else { -1 },
+            replica_state: ReplicaState::default(),
+            max_wait_ms: r.i32()?,
+            min_bytes: r.i32()?,
+            max_bytes: r.i32()?,
+            isolation_level: r.i8()?,
+            session_id: if version >= 7 { r.i32()? } else { 0 },
+            session_epoch: if version >= 7 { r.i32()? } else { -1 },
+            topics: r.structs(flexible, 3, version, FetchTopic::decode)?,
+            forgotten_topics_data: if version >= 7 {
+                r.structs(flexible, 3, version, ForgottenTopic::decode)?
+            } else {
+                Vec::new()
+            },
+            rack_id: if version >= 11 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            ottla_is_report: false,
+            ottla_catch_up_bytes: i32::MAX,
         };
-        let rack_id = if version >= 11 {
-            r.str(flexible)?
-        } else {
-            Str::new()
-        };
-        let mut ottla_is_report = false;
-        let mut ottla_catch_up_bytes = i32::MAX;
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 => cluster_id = r.opt_str(true, true)?,
-                    1 if version >= 15 => replica_state = ReplicaState::decode(r, version)?,
-                    10000 if version == 18 => ottla_is_report = r.bool()?,
-                    10001 if version == 18 => ottla_catch_up_bytes = r.i32()?,
+                    0 => this.cluster_id = r.opt_str(true, true)?,
+                    1 if version >= 15 => this.replica_state = ReplicaState::decode(r, version)?,
+                    10000 if version == 18 => this.ottla_is_report = r.bool()?,
+                    10001 if version == 18 => this.ottla_catch_up_bytes = r.i32()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            cluster_id,
-            replica_id,
-            replica_state,
-            max_wait_ms,
-            min_bytes,
-            max_bytes,
-            isolation_level,
-            session_id,
-            session_epoch,
-            topics,
-            forgotten_topics_data,
-            rack_id,
-            ottla_is_report,
-            ottla_catch_up_bytes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -226,13 +213,12 @@ impl Default for ReplicaState {
 
 impl ReplicaState {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let replica_id = r.i32()?;
-        let replica_epoch = r.i64()?;
+        let this = Self {
+            replica_id: r.i32()?,
+            replica_epoch: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            replica_id,
-            replica_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -257,21 +243,19 @@ pub struct FetchTopic {
 impl FetchTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 12;
-        let topic = if version <= 12 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            topic: if version <= 12 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version >= 13 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(flexible, 16, version, FetchPartition::decode)?,
         };
-        let topic_id = if version >= 13 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(flexible, 16, version, FetchPartition::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -332,37 +316,29 @@ impl Default for FetchPartition {
 impl FetchPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 12;
-        let partition = r.i32()?;
-        let current_leader_epoch = if version >= 9 { r.i32()? } else { -1 };
-        let fetch_offset = r.i64()?;
-        let last_fetched_epoch = if version >= 12 { r.i32()? } else { -1 };
-        let log_start_offset = if version >= 5 { r.i64()? } else { -1 };
-        let partition_max_bytes = r.i32()?;
-        let mut replica_directory_id = Uuid::ZERO;
-        let mut high_watermark = i64::MAX;
-        let mut ottla_held_offset = i64::MAX;
+        let mut this = Self {
+            partition: r.i32()?,
+            current_leader_epoch: if version >= 9 { r.i32()? } else { -1 },
+            fetch_offset: r.i64()?,
+            last_fetched_epoch: if version >= 12 { r.i32()? } else { -1 },
+            log_start_offset: if version >= 5 { r.i64()? } else { -1 },
+            partition_max_bytes: r.i32()?,
+            replica_directory_id: Uuid::ZERO,
+            high_watermark: i64::MAX,
+            ottla_held_offset: i64::MAX,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 if version >= 17 => replica_directory_id = r.uuid()?,
-                    1 if version == 18 => high_watermark = r.i64()?,
-                    10000 if version == 18 => ottla_held_offset = r.i64()?,
+                    0 if version >= 17 => this.replica_directory_id = r.uuid()?,
+                    1 if version == 18 => this.high_watermark = r.i64()?,
+                    10000 if version == 18 => this.ottla_held_offset = r.i64()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            partition,
-            current_leader_epoch,
-            fetch_offset,
-            last_fetched_epoch,
-            log_start_offset,
-            partition_max_bytes,
-            replica_directory_id,
-            high_watermark,
-            ottla_held_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -433,21 +409,19 @@ pub struct ForgottenTopic {
 impl ForgottenTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 12;
-        let topic = if version <= 12 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            topic: if version <= 12 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version >= 13 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.numbers(flexible, Reader::i32)?,
         };
-        let topic_id = if version >= 13 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.numbers(flexible, Reader::i32)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

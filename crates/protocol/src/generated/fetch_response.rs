@@ -32,32 +32,27 @@ impl Message for FetchResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 12;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 7 { r.i16()? } else { 0 };
-        let session_id = if version >= 7 { r.i32()? } else { 0 };
-        let responses = r.structs(flexible, 3, version, FetchableTopicResponse::decode)?;
-        let mut node_endpoints = Vec::new();
-        let mut ottla_takes_reports = false;
+        let mut this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: if version >= 7 { r.i16()? } else { 0 },
+            session_id: if version >= 7 { r.i32()? } else { 0 },
+            responses: r.structs(flexible, 3, version, FetchableTopicResponse::decode)?,
+            node_endpoints: Vec::new(),
+            ottla_takes_reports: false,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
                     0 if version >= 16 => {
-                        node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?
+                        this.node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?
                     }
-                    10000 if version == 18 => ottla_takes_reports = r.bool()?,
+                    10000 if version == 18 => this.ottla_takes_reports = r.bool()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            session_id,
-            responses,
-            node_endpoints,
-            ottla_takes_reports,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -120,21 +115,19 @@ pub struct FetchableTopicResponse {
 impl FetchableTopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 12;
-        let topic = if version <= 12 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            topic: if version <= 12 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version >= 13 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(flexible, 30, version, PartitionData::decode)?,
         };
-        let topic_id = if version >= 13 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(flexible, 30, version, PartitionData::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -207,48 +200,41 @@ impl Default for PartitionData {
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 12;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let high_watermark = r.i64()?;
-        let last_stable_offset = r.i64()?;
-        let log_start_offset = if version >= 5 { r.i64()? } else { -1 };
-        let mut diverging_epoch = EpochEndOffset::default();
-        let mut current_leader = LeaderIdAndEpoch::default();
-        let mut snapshot_id = SnapshotId::default();
-        let mut ottla_producers = Bytes::new();
-        let mut ottla_expired_end = 0;
-        let aborted_transactions =
-            r.opt_structs(flexible, true, 16, version, AbortedTransaction::decode)?;
-        let preferred_read_replica = if version >= 11 { r.i32()? } else { -1 };
-        let records = r.records(flexible, true)?;
+        let mut this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            high_watermark: r.i64()?,
+            last_stable_offset: r.i64()?,
+            log_start_offset: if version >= 5 { r.i64()? } else { -1 },
+            diverging_epoch: EpochEndOffset::default(),
+            current_leader: LeaderIdAndEpoch::default(),
+            snapshot_id: SnapshotId::default(),
+            ottla_producers: Bytes::new(),
+            ottla_expired_end: 0,
+            aborted_transactions: r.opt_structs(
+                flexible,
+                true,
+                16,
+                version,
+                AbortedTransaction::decode,
+            )?,
+            preferred_read_replica: if version >= 11 { r.i32()? } else { -1 },
+            records: r.records(flexible, true)?,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 => diverging_epoch = EpochEndOffset::decode(r, version)?,
-                    1 => current_leader = LeaderIdAndEpoch::decode(r, version)?,
-                    2 => snapshot_id = SnapshotId::decode(r, version)?,
-                    10000 if version == 18 => ottla_producers = r.bytes(true)?,
-                    10001 if version == 18 => ottla_expired_end = r.i64()?,
+                    0 => this.diverging_epoch = EpochEndOffset::decode(r, version)?,
+                    1 => this.current_leader = LeaderIdAndEpoch::decode(r, version)?,
+                    2 => this.snapshot_id = SnapshotId::decode(r, version)?,
+                    10000 if version == 18 => this.ottla_producers = r.bytes(true)?,
+                    10001 if version == 18 => this.ottla_expired_end = r.i64()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-            high_watermark,
-            last_stable_offset,
-            log_start_offset,
-            diverging_epoch,
-            current_leader,
-            snapshot_id,
-            ottla_producers,
-            ottla_expired_end,
-            aborted_transactions,
-            preferred_read_replica,
-            records,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -358,10 +344,12 @@ impl Default for EpochEndOffset {
 
 impl EpochEndOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let epoch = r.i32()?;
-        let end_offset = r.i64()?;
+        let this = Self {
+            epoch: r.i32()?,
+            end_offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { epoch, end_offset })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -392,13 +380,12 @@ impl Default for LeaderIdAndEpoch {
 
 impl LeaderIdAndEpoch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -429,10 +416,12 @@ impl Default for SnapshotId {
 
 impl SnapshotId {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let end_offset = r.i64()?;
-        let epoch = r.i32()?;
+        let this = Self {
+            end_offset: r.i64()?,
+            epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { end_offset, epoch })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -455,15 +444,14 @@ pub struct AbortedTransaction {
 impl AbortedTransaction {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 12;
-        let producer_id = r.i64()?;
-        let first_offset = r.i64()?;
+        let this = Self {
+            producer_id: r.i64()?,
+            first_offset: r.i64()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            producer_id,
-            first_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -492,17 +480,14 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
-        let rack = r.opt_str(true, true)?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+            rack: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-            rack,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -37,23 +37,20 @@ impl Message for FetchSnapshotRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let mut cluster_id = None;
-        let replica_id = r.i32()?;
-        let max_bytes = r.i32()?;
-        let topics = r.structs(true, 3, version, TopicSnapshot::decode)?;
+        let mut this = Self {
+            cluster_id: None,
+            replica_id: r.i32()?,
+            max_bytes: r.i32()?,
+            topics: r.structs(true, 3, version, TopicSnapshot::decode)?,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => cluster_id = r.opt_str(true, true)?,
+                0 => this.cluster_id = r.opt_str(true, true)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            cluster_id,
-            replica_id,
-            max_bytes,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -88,10 +85,12 @@ pub struct TopicSnapshot {
 
 impl TopicSnapshot {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 30, version, PartitionSnapshot::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 30, version, PartitionSnapshot::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -119,25 +118,21 @@ pub struct PartitionSnapshot {
 
 impl PartitionSnapshot {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let current_leader_epoch = r.i32()?;
-        let snapshot_id = SnapshotId::decode(r, version)?;
-        let position = r.i64()?;
-        let mut replica_directory_id = Uuid::ZERO;
+        let mut this = Self {
+            partition: r.i32()?,
+            current_leader_epoch: r.i32()?,
+            snapshot_id: SnapshotId::decode(r, version)?,
+            position: r.i64()?,
+            replica_directory_id: Uuid::ZERO,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 if version == 1 => replica_directory_id = r.uuid()?,
+                0 if version == 1 => this.replica_directory_id = r.uuid()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            current_leader_epoch,
-            snapshot_id,
-            position,
-            replica_directory_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -167,10 +162,12 @@ pub struct SnapshotId {
 
 impl SnapshotId {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let end_offset = r.i64()?;
-        let epoch = r.i32()?;
+        let this = Self {
+            end_offset: r.i64()?,
+            epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { end_offset, epoch })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

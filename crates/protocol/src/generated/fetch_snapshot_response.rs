@@ -24,25 +24,22 @@ impl Message for FetchSnapshotResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let topics = r.structs(true, 3, version, TopicSnapshot::decode)?;
-        let mut node_endpoints = Vec::new();
+        let mut this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            topics: r.structs(true, 3, version, TopicSnapshot::decode)?,
+            node_endpoints: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 0 if version == 1 => {
-                    node_endpoints = r.structs(true, 8, version, NodeEndpoint::decode)?
+                    this.node_endpoints = r.structs(true, 8, version, NodeEndpoint::decode)?
                 }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            topics,
-            node_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,10 +75,12 @@ pub struct TopicSnapshot {
 
 impl TopicSnapshot {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 37, version, PartitionSnapshot::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 37, version, PartitionSnapshot::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -113,29 +112,23 @@ pub struct PartitionSnapshot {
 
 impl PartitionSnapshot {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let index = r.i32()?;
-        let error_code = r.i16()?;
-        let snapshot_id = SnapshotId::decode(r, version)?;
-        let mut current_leader = LeaderIdAndEpoch::default();
-        let size = r.i64()?;
-        let position = r.i64()?;
-        let unaligned_records = r.records(true, false)?;
+        let mut this = Self {
+            index: r.i32()?,
+            error_code: r.i16()?,
+            snapshot_id: SnapshotId::decode(r, version)?,
+            current_leader: LeaderIdAndEpoch::default(),
+            size: r.i64()?,
+            position: r.i64()?,
+            unaligned_records: r.records(true, false)?,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => current_leader = LeaderIdAndEpoch::decode(r, version)?,
+                0 => this.current_leader = LeaderIdAndEpoch::decode(r, version)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            index,
-            error_code,
-            snapshot_id,
-            current_leader,
-            size,
-            position,
-            unaligned_records,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -172,10 +165,12 @@ pub struct SnapshotId {
 
 impl SnapshotId {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let end_offset = r.i64()?;
-        let epoch = r.i32()?;
+        let this = Self {
+            end_offset: r.i64()?,
+            epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { end_offset, epoch })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -197,13 +192,12 @@ pub struct LeaderIdAndEpoch {
 
 impl LeaderIdAndEpoch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -227,15 +221,13 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -23,25 +23,23 @@ impl Message for FindCoordinatorRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let key = if version <= 3 {
-            r.str(flexible)?
-        } else {
-            Str::new()
-        };
-        let key_type = if version >= 1 { r.i8()? } else { 0 };
-        let coordinator_keys = if version >= 4 {
-            r.strs(true)?
-        } else {
-            Vec::new()
+        let this = Self {
+            key: if version <= 3 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            key_type: if version >= 1 { r.i8()? } else { 0 },
+            coordinator_keys: if version >= 4 {
+                r.strs(true)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            key,
-            key_type,
-            coordinator_keys,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

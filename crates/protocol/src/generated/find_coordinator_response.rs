@@ -45,37 +45,31 @@ impl Message for FindCoordinatorResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = if version <= 3 { r.i16()? } else { 0 };
-        let error_message = if (1..=3).contains(&version) {
-            r.opt_str(flexible, true)?
-        } else {
-            Some(Str::new())
-        };
-        let node_id = if version <= 3 { r.i32()? } else { 0 };
-        let host = if version <= 3 {
-            r.str(flexible)?
-        } else {
-            Str::new()
-        };
-        let port = if version <= 3 { r.i32()? } else { 0 };
-        let coordinators = if version >= 4 {
-            r.structs(true, 14, version, Coordinator::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            throttle_time_ms: if version >= 1 { r.i32()? } else { 0 },
+            error_code: if version <= 3 { r.i16()? } else { 0 },
+            error_message: if (1..=3).contains(&version) {
+                r.opt_str(flexible, true)?
+            } else {
+                Some(Str::new())
+            },
+            node_id: if version <= 3 { r.i32()? } else { 0 },
+            host: if version <= 3 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            port: if version <= 3 { r.i32()? } else { 0 },
+            coordinators: if version >= 4 {
+                r.structs(true, 14, version, Coordinator::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            node_id,
-            host,
-            port,
-            coordinators,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -171,21 +165,16 @@ impl Default for Coordinator {
 
 impl Coordinator {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let key = r.str(true)?;
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            key: r.str(true)?,
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            key,
-            node_id,
-            host,
-            port,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

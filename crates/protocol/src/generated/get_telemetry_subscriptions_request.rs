@@ -20,9 +20,11 @@ impl Message for GetTelemetrySubscriptionsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let client_instance_id = r.uuid()?;
+        let this = Self {
+            client_instance_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self { client_instance_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

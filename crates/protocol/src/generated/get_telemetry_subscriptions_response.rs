@@ -36,27 +36,19 @@ impl Message for GetTelemetrySubscriptionsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let client_instance_id = r.uuid()?;
-        let subscription_id = r.i32()?;
-        let accepted_compression_types = r.numbers(true, Reader::i8)?;
-        let push_interval_ms = r.i32()?;
-        let telemetry_max_bytes = r.i32()?;
-        let delta_temporality = r.bool()?;
-        let requested_metrics = r.strs(true)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            client_instance_id: r.uuid()?,
+            subscription_id: r.i32()?,
+            accepted_compression_types: r.numbers(true, Reader::i8)?,
+            push_interval_ms: r.i32()?,
+            telemetry_max_bytes: r.i32()?,
+            delta_temporality: r.bool()?,
+            requested_metrics: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            client_instance_id,
-            subscription_id,
-            accepted_compression_types,
-            push_interval_ms,
-            telemetry_max_bytes,
-            delta_temporality,
-            requested_metrics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -18,8 +18,9 @@ impl Message for GroupMetadataKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group = r.str(false)?;
-        Ok(Self { group })
+        Ok(Self {
+            group: r.str(false)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -44,23 +44,18 @@ impl Message for GroupMetadataValue {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let protocol_type = r.str(flexible)?;
-        let generation = r.i32()?;
-        let protocol = r.opt_str(flexible, true)?;
-        let leader = r.opt_str(flexible, true)?;
-        let current_state_timestamp = if version >= 2 { r.i64()? } else { -1 };
-        let members = r.structs(flexible, 15, version, MemberMetadata::decode)?;
+        let this = Self {
+            protocol_type: r.str(flexible)?,
+            generation: r.i32()?,
+            protocol: r.opt_str(flexible, true)?,
+            leader: r.opt_str(flexible, true)?,
+            current_state_timestamp: if version >= 2 { r.i64()? } else { -1 },
+            members: r.structs(flexible, 15, version, MemberMetadata::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            protocol_type,
-            generation,
-            protocol,
-            leader,
-            current_state_timestamp,
-            members,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -132,39 +127,31 @@ impl Default for MemberMetadata {
 impl MemberMetadata {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 3 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let mut this = Self {
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 3 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            client_id: r.str(flexible)?,
+            client_host: r.str(flexible)?,
+            rebalance_timeout: if version >= 1 { r.i32()? } else { -1 },
+            session_timeout: r.i32()?,
+            subscription: r.bytes(flexible)?,
+            assignment: r.bytes(flexible)?,
+            ottla_absent: false,
         };
-        let client_id = r.str(flexible)?;
-        let client_host = r.str(flexible)?;
-        let rebalance_timeout = if version >= 1 { r.i32()? } else { -1 };
-        let session_timeout = r.i32()?;
-        let subscription = r.bytes(flexible)?;
-        let assignment = r.bytes(flexible)?;
-        let mut ottla_absent = false;
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    10000 => ottla_absent = r.bool()?,
+                    10000 => this.ottla_absent = r.bool()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            member_id,
-            group_instance_id,
-            client_id,
-            client_host,
-            rebalance_timeout,
-            session_timeout,
-            subscription,
-            assignment,
-            ottla_absent,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

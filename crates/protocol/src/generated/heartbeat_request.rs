@@ -25,23 +25,20 @@ impl Message for HeartbeatRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let group_id = r.str(flexible)?;
-        let generation_id = r.i32()?;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 3 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(flexible)?,
+            generation_id: r.i32()?,
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 3 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            generation_id,
-            member_id,
-            group_instance_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

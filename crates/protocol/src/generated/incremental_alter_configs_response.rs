@@ -21,15 +21,14 @@ impl Message for IncrementalAlterConfigsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let throttle_time_ms = r.i32()?;
-        let responses = r.structs(flexible, 6, version, AlterConfigsResourceResponse::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            responses: r.structs(flexible, 6, version, AlterConfigsResourceResponse::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            responses,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -76,19 +75,16 @@ impl Default for AlterConfigsResourceResponse {
 impl AlterConfigsResourceResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.str(flexible)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            resource_type: r.i8()?,
+            resource_name: r.str(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            resource_type,
-            resource_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -42,23 +42,18 @@ impl Message for InitProducerIdRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let transactional_id = r.opt_str(flexible, true)?;
-        let transaction_timeout_ms = r.i32()?;
-        let producer_id = if version >= 3 { r.i64()? } else { -1 };
-        let producer_epoch = if version >= 3 { r.i16()? } else { -1 };
-        let enable2_pc = if version == 6 { r.bool()? } else { false };
-        let keep_prepared_txn = if version == 6 { r.bool()? } else { false };
+        let this = Self {
+            transactional_id: r.opt_str(flexible, true)?,
+            transaction_timeout_ms: r.i32()?,
+            producer_id: if version >= 3 { r.i64()? } else { -1 },
+            producer_epoch: if version >= 3 { r.i16()? } else { -1 },
+            enable2_pc: if version == 6 { r.bool()? } else { false },
+            keep_prepared_txn: if version == 6 { r.bool()? } else { false },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            transactional_id,
-            transaction_timeout_ms,
-            producer_id,
-            producer_epoch,
-            enable2_pc,
-            keep_prepared_txn,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -42,23 +42,18 @@ impl Message for InitProducerIdResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let ongoing_txn_producer_id = if version == 6 { r.i64()? } else { -1 };
-        let ongoing_txn_producer_epoch = if version == 6 { r.i16()? } else { -1 };
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            ongoing_txn_producer_id: if version == 6 { r.i64()? } else { -1 },
+            ongoing_txn_producer_epoch: if version == 6 { r.i16()? } else { -1 },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            producer_id,
-            producer_epoch,
-            ongoing_txn_producer_id,
-            ongoing_txn_producer_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,10 +22,12 @@ impl Message for InitializeShareGroupStateRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 18, version, InitializeStateData::decode)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 18, version, InitializeStateData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -52,13 +54,12 @@ pub struct InitializeStateData {
 
 impl InitializeStateData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 17, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 17, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -82,15 +83,13 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let state_epoch = r.i32()?;
-        let start_offset = r.i64()?;
+        let this = Self {
+            partition: r.i32()?,
+            state_epoch: r.i32()?,
+            start_offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition,
-            state_epoch,
-            start_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -50,35 +50,28 @@ impl Message for JoinGroupRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 6;
-        let group_id = r.str(flexible)?;
-        let session_timeout_ms = r.i32()?;
-        let rebalance_timeout_ms = if version >= 1 { r.i32()? } else { -1 };
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 5 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
-        };
-        let protocol_type = r.str(flexible)?;
-        let protocols = r.structs(flexible, 3, version, JoinGroupRequestProtocol::decode)?;
-        let reason = if version >= 8 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(flexible)?,
+            session_timeout_ms: r.i32()?,
+            rebalance_timeout_ms: if version >= 1 { r.i32()? } else { -1 },
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 5 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            protocol_type: r.str(flexible)?,
+            protocols: r.structs(flexible, 3, version, JoinGroupRequestProtocol::decode)?,
+            reason: if version >= 8 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            session_timeout_ms,
-            rebalance_timeout_ms,
-            member_id,
-            group_instance_id,
-            protocol_type,
-            protocols,
-            reason,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -136,12 +129,14 @@ pub struct JoinGroupRequestProtocol {
 impl JoinGroupRequestProtocol {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let name = r.str(flexible)?;
-        let metadata = r.bytes(flexible)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            metadata: r.bytes(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, metadata })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

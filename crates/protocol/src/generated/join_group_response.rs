@@ -53,33 +53,25 @@ impl Message for JoinGroupResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 6;
-        let throttle_time_ms = if version >= 2 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let generation_id = r.i32()?;
-        let protocol_type = if version >= 7 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            throttle_time_ms: if version >= 2 { r.i32()? } else { 0 },
+            error_code: r.i16()?,
+            generation_id: r.i32()?,
+            protocol_type: if version >= 7 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            protocol_name: r.opt_str(flexible, version >= 7)?,
+            leader: r.str(flexible)?,
+            skip_assignment: if version == 9 { r.bool()? } else { false },
+            member_id: r.str(flexible)?,
+            members: r.structs(flexible, 4, version, JoinGroupResponseMember::decode)?,
         };
-        let protocol_name = r.opt_str(flexible, version >= 7)?;
-        let leader = r.str(flexible)?;
-        let skip_assignment = if version == 9 { r.bool()? } else { false };
-        let member_id = r.str(flexible)?;
-        let members = r.structs(flexible, 4, version, JoinGroupResponseMember::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            generation_id,
-            protocol_type,
-            protocol_name,
-            leader,
-            skip_assignment,
-            member_id,
-            members,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -141,21 +133,19 @@ pub struct JoinGroupResponseMember {
 impl JoinGroupResponseMember {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 5 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 5 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            metadata: r.bytes(flexible)?,
         };
-        let metadata = r.bytes(flexible)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            member_id,
-            group_instance_id,
-            metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -23,25 +23,23 @@ impl Message for LeaveGroupRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 4;
-        let group_id = r.str(flexible)?;
-        let member_id = if version <= 2 {
-            r.str(false)?
-        } else {
-            Str::new()
-        };
-        let members = if version >= 3 {
-            r.structs(flexible, 3, version, MemberIdentity::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            group_id: r.str(flexible)?,
+            member_id: if version <= 2 {
+                r.str(false)?
+            } else {
+                Str::new()
+            },
+            members: if version >= 3 {
+                r.structs(flexible, 3, version, MemberIdentity::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            member_id,
-            members,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -85,21 +83,19 @@ pub struct MemberIdentity {
 impl MemberIdentity {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = r.opt_str(flexible, true)?;
-        let reason = if version == 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            member_id: r.str(flexible)?,
+            group_instance_id: r.opt_str(flexible, true)?,
+            reason: if version == 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            member_id,
-            group_instance_id,
-            reason,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

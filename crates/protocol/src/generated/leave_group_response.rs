@@ -23,21 +23,19 @@ impl Message for LeaveGroupResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let members = if version >= 3 {
-            r.structs(flexible, 5, version, MemberResponse::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            throttle_time_ms: if version >= 1 { r.i32()? } else { 0 },
+            error_code: r.i16()?,
+            members: if version >= 3 {
+                r.structs(flexible, 5, version, MemberResponse::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            members,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -86,17 +84,15 @@ impl Default for MemberResponse {
 impl MemberResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = r.opt_str(flexible, true)?;
-        let error_code = r.i16()?;
+        let this = Self {
+            member_id: r.str(flexible)?,
+            group_instance_id: r.opt_str(flexible, true)?,
+            error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            member_id,
-            group_instance_id,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,13 +22,10 @@ impl Message for LegacyOffsetCommitValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let offset = r.i64()?;
-        let metadata = r.str(false)?;
-        let commit_timestamp = r.i64()?;
         Ok(Self {
-            offset,
-            metadata,
-            commit_timestamp,
+            offset: r.i64()?,
+            metadata: r.str(false)?,
+            commit_timestamp: r.i64()?,
         })
     }
 

@@ -18,13 +18,15 @@ impl Message for ListConfigResourcesRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let resource_types = if version == 1 {
-            r.numbers(true, Reader::i8)?
-        } else {
-            Vec::new()
+        let this = Self {
+            resource_types: if version == 1 {
+                r.numbers(true, Reader::i8)?
+            } else {
+                Vec::new()
+            },
         };
         r.skip_tags()?;
-        Ok(Self { resource_types })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,15 +22,13 @@ impl Message for ListConfigResourcesResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let config_resources = r.structs(true, 2, version, ConfigResource::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            config_resources: r.structs(true, 2, version, ConfigResource::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            config_resources,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,13 +66,12 @@ impl Default for ConfigResource {
 
 impl ConfigResource {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let resource_name = r.str(true)?;
-        let resource_type = if version == 1 { r.i8()? } else { 16 };
+        let this = Self {
+            resource_name: r.str(true)?,
+            resource_type: if version == 1 { r.i8()? } else { 16 },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            resource_name,
-            resource_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,23 +21,22 @@ impl Message for ListGroupsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let states_filter = if version >= 4 {
-            r.strs(true)?
-        } else {
-            Vec::new()
-        };
-        let types_filter = if version == 5 {
-            r.strs(true)?
-        } else {
-            Vec::new()
+        let this = Self {
+            states_filter: if version >= 4 {
+                r.strs(true)?
+            } else {
+                Vec::new()
+            },
+            types_filter: if version == 5 {
+                r.strs(true)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            states_filter,
-            types_filter,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

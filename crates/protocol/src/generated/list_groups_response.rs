@@ -23,17 +23,15 @@ impl Message for ListGroupsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let groups = r.structs(flexible, 3, version, ListedGroup::decode)?;
+        let this = Self {
+            throttle_time_ms: if version >= 1 { r.i32()? } else { 0 },
+            error_code: r.i16()?,
+            groups: r.structs(flexible, 3, version, ListedGroup::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -67,27 +65,24 @@ pub struct ListedGroup {
 impl ListedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let group_id = r.str(flexible)?;
-        let protocol_type = r.str(flexible)?;
-        let group_state = if version >= 4 {
-            r.str(true)?
-        } else {
-            Str::new()
-        };
-        let group_type = if version == 5 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            group_id: r.str(flexible)?,
+            protocol_type: r.str(flexible)?,
+            group_state: if version >= 4 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            group_type: if version == 5 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            protocol_type,
-            group_state,
-            group_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -27,27 +27,23 @@ impl Message for ListOffsetsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 6;
-        let replica_id = r.i32()?;
-        let isolation_level = if version >= 2 { r.i8()? } else { 0 };
-        let topics = r.structs(flexible, 3, version, ListOffsetsTopic::decode)?;
-        let timeout_ms = if version >= 10 { r.i32()? } else { 0 };
-        let mut ottla_accepts_stale = false;
+        let mut this = Self {
+            replica_id: r.i32()?,
+            isolation_level: if version >= 2 { r.i8()? } else { 0 },
+            topics: r.structs(flexible, 3, version, ListOffsetsTopic::decode)?,
+            timeout_ms: if version >= 10 { r.i32()? } else { 0 },
+            ottla_accepts_stale: false,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    10000 if version >= 10 => ottla_accepts_stale = r.bool()?,
+                    10000 if version >= 10 => this.ottla_accepts_stale = r.bool()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            replica_id,
-            isolation_level,
-            topics,
-            timeout_ms,
-            ottla_accepts_stale,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -91,12 +87,14 @@ pub struct ListOffsetsTopic {
 impl ListOffsetsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 12, version, ListOffsetsPartition::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.structs(flexible, 12, version, ListOffsetsPartition::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -139,17 +137,15 @@ impl Default for ListOffsetsPartition {
 impl ListOffsetsPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let partition_index = r.i32()?;
-        let current_leader_epoch = if version >= 4 { r.i32()? } else { -1 };
-        let timestamp = r.i64()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            current_leader_epoch: if version >= 4 { r.i32()? } else { -1 },
+            timestamp: r.i64()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            current_leader_epoch,
-            timestamp,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -21,15 +21,14 @@ impl Message for ListOffsetsResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 6;
-        let throttle_time_ms = if version >= 2 { r.i32()? } else { 0 };
-        let topics = r.structs(flexible, 3, version, ListOffsetsTopicResponse::decode)?;
+        let this = Self {
+            throttle_time_ms: if version >= 2 { r.i32()? } else { 0 },
+            topics: r.structs(flexible, 3, version, ListOffsetsTopicResponse::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -63,12 +62,14 @@ pub struct ListOffsetsTopicResponse {
 impl ListOffsetsTopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 22, version, ListOffsetsPartitionResponse::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.structs(flexible, 22, version, ListOffsetsPartitionResponse::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,21 +118,17 @@ impl Default for ListOffsetsPartitionResponse {
 impl ListOffsetsPartitionResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let timestamp = r.i64()?;
-        let offset = r.i64()?;
-        let leader_epoch = if version >= 4 { r.i32()? } else { -1 };
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            timestamp: r.i64()?,
+            offset: r.i64()?,
+            leader_epoch: if version >= 4 { r.i32()? } else { -1 },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-            timestamp,
-            offset,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -29,16 +29,18 @@ impl Message for ListPartitionReassignmentsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let timeout_ms = r.i32()?;
-        let topics = r.opt_structs(
-            true,
-            true,
-            3,
-            version,
-            ListPartitionReassignmentsTopics::decode,
-        )?;
+        let this = Self {
+            timeout_ms: r.i32()?,
+            topics: r.opt_structs(
+                true,
+                true,
+                3,
+                version,
+                ListPartitionReassignmentsTopics::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self { timeout_ms, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,13 +70,12 @@ pub struct ListPartitionReassignmentsTopics {
 
 impl ListPartitionReassignmentsTopics {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partition_indexes = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            name: r.str(true)?,
+            partition_indexes: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            partition_indexes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -35,17 +35,14 @@ impl Message for ListPartitionReassignmentsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let topics = r.structs(true, 3, version, OngoingTopicReassignment::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            topics: r.structs(true, 3, version, OngoingTopicReassignment::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -80,10 +77,12 @@ pub struct OngoingTopicReassignment {
 
 impl OngoingTopicReassignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 8, version, OngoingPartitionReassignment::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 8, version, OngoingPartitionReassignment::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -114,17 +113,14 @@ pub struct OngoingPartitionReassignment {
 
 impl OngoingPartitionReassignment {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let replicas = r.numbers(true, Reader::i32)?;
-        let adding_replicas = r.numbers(true, Reader::i32)?;
-        let removing_replicas = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            replicas: r.numbers(true, Reader::i32)?,
+            adding_replicas: r.numbers(true, Reader::i32)?,
+            removing_replicas: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            replicas,
-            adding_replicas,
-            removing_replicas,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -35,21 +35,18 @@ impl Message for ListTransactionsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let state_filters = r.strs(true)?;
-        let producer_id_filters = r.numbers(true, Reader::i64)?;
-        let duration_filter = if version >= 1 { r.i64()? } else { -1 };
-        let transactional_id_pattern = if version == 2 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            state_filters: r.strs(true)?,
+            producer_id_filters: r.numbers(true, Reader::i64)?,
+            duration_filter: if version >= 1 { r.i64()? } else { -1 },
+            transactional_id_pattern: if version == 2 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            state_filters,
-            producer_id_filters,
-            duration_filter,
-            transactional_id_pattern,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

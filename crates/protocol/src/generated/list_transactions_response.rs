@@ -24,17 +24,14 @@ impl Message for ListTransactionsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let unknown_state_filters = r.strs(true)?;
-        let transaction_states = r.structs(true, 11, version, TransactionState::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            unknown_state_filters: r.strs(true)?,
+            transaction_states: r.structs(true, 11, version, TransactionState::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            unknown_state_filters,
-            transaction_states,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -70,15 +67,13 @@ pub struct TransactionState {
 
 impl TransactionState {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let transactional_id = r.str(true)?;
-        let producer_id = r.i64()?;
-        let transaction_state = r.str(true)?;
+        let this = Self {
+            transactional_id: r.str(true)?,
+            producer_id: r.i64()?,
+            transaction_state: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            transactional_id,
-            producer_id,
-            transaction_state,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

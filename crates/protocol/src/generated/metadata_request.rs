@@ -38,29 +38,26 @@ impl Message for MetadataRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 9;
-        let topics = r.opt_structs(
-            flexible,
-            version >= 1,
-            2,
-            version,
-            MetadataRequestTopic::decode,
-        )?;
-        let allow_auto_topic_creation = if version >= 4 { r.bool()? } else { true };
-        let include_cluster_authorized_operations = if (8..=10).contains(&version) {
-            r.bool()?
-        } else {
-            false
+        let this = Self {
+            topics: r.opt_structs(
+                flexible,
+                version >= 1,
+                2,
+                version,
+                MetadataRequestTopic::decode,
+            )?,
+            allow_auto_topic_creation: if version >= 4 { r.bool()? } else { true },
+            include_cluster_authorized_operations: if (8..=10).contains(&version) {
+                r.bool()?
+            } else {
+                false
+            },
+            include_topic_authorized_operations: if version >= 8 { r.bool()? } else { false },
         };
-        let include_topic_authorized_operations = if version >= 8 { r.bool()? } else { false };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topics,
-            allow_auto_topic_creation,
-            include_cluster_authorized_operations,
-            include_topic_authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -126,12 +123,14 @@ impl Default for MetadataRequestTopic {
 impl MetadataRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let topic_id = if version >= 10 { r.uuid()? } else { Uuid::ZERO };
-        let name = r.opt_str(flexible, version >= 10)?;
+        let this = Self {
+            topic_id: if version >= 10 { r.uuid()? } else { Uuid::ZERO },
+            name: r.opt_str(flexible, version >= 10)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topic_id, name })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

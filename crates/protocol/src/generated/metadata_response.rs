@@ -47,33 +47,27 @@ impl Message for MetadataResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 9;
-        let throttle_time_ms = if version >= 3 { r.i32()? } else { 0 };
-        let brokers = r.structs(flexible, 10, version, MetadataResponseBroker::decode)?;
-        let cluster_id = if version >= 2 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            throttle_time_ms: if version >= 3 { r.i32()? } else { 0 },
+            brokers: r.structs(flexible, 10, version, MetadataResponseBroker::decode)?,
+            cluster_id: if version >= 2 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            controller_id: if version >= 1 { r.i32()? } else { -1 },
+            topics: r.structs(flexible, 8, version, MetadataResponseTopic::decode)?,
+            cluster_authorized_operations: if (8..=10).contains(&version) {
+                r.i32()?
+            } else {
+                i32::MIN
+            },
+            error_code: if version == 13 { r.i16()? } else { 0 },
         };
-        let controller_id = if version >= 1 { r.i32()? } else { -1 };
-        let topics = r.structs(flexible, 8, version, MetadataResponseTopic::decode)?;
-        let cluster_authorized_operations = if (8..=10).contains(&version) {
-            r.i32()?
-        } else {
-            i32::MIN
-        };
-        let error_code = if version == 13 { r.i16()? } else { 0 };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            brokers,
-            cluster_id,
-            controller_id,
-            topics,
-            cluster_authorized_operations,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -139,23 +133,20 @@ pub struct MetadataResponseBroker {
 impl MetadataResponseBroker {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let node_id = r.i32()?;
-        let host = r.str(flexible)?;
-        let port = r.i32()?;
-        let rack = if version >= 1 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(flexible)?,
+            port: r.i32()?,
+            rack: if version >= 1 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            node_id,
-            host,
-            port,
-            rack,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -206,23 +197,18 @@ impl Default for MetadataResponseTopic {
 impl MetadataResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let error_code = r.i16()?;
-        let name = r.opt_str(flexible, version >= 12)?;
-        let topic_id = if version >= 10 { r.uuid()? } else { Uuid::ZERO };
-        let is_internal = if version >= 1 { r.bool()? } else { false };
-        let partitions = r.structs(flexible, 18, version, MetadataResponsePartition::decode)?;
-        let topic_authorized_operations = if version >= 8 { r.i32()? } else { i32::MIN };
+        let this = Self {
+            error_code: r.i16()?,
+            name: r.opt_str(flexible, version >= 12)?,
+            topic_id: if version >= 10 { r.uuid()? } else { Uuid::ZERO },
+            is_internal: if version >= 1 { r.bool()? } else { false },
+            partitions: r.structs(flexible, 18, version, MetadataResponsePartition::decode)?,
+            topic_authorized_operations: if version >= 8 { r.i32()? } else { i32::MIN },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            name,
-            topic_id,
-            is_internal,
-            partitions,
-            topic_authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -297,29 +283,23 @@ impl Default for MetadataResponsePartition {
 impl MetadataResponsePartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let error_code = r.i16()?;
-        let partition_index = r.i32()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = if version >= 7 { r.i32()? } else { -1 };
-        let replica_nodes = r.numbers(flexible, Reader::i32)?;
-        let isr_nodes = r.numbers(flexible, Reader::i32)?;
-        let offline_replicas = if version >= 5 {
-            r.numbers(flexible, Reader::i32)?
-        } else {
-            Vec::new()
+        let this = Self {
+            error_code: r.i16()?,
+            partition_index: r.i32()?,
+            leader_id: r.i32()?,
+            leader_epoch: if version >= 7 { r.i32()? } else { -1 },
+            replica_nodes: r.numbers(flexible, Reader::i32)?,
+            isr_nodes: r.numbers(flexible, Reader::i32)?,
+            offline_replicas: if version >= 5 {
+                r.numbers(flexible, Reader::i32)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            partition_index,
-            leader_id,
-            leader_epoch,
-            replica_nodes,
-            isr_nodes,
-            offline_replicas,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,13 +22,10 @@ impl Message for OffsetCommitKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group = r.str(false)?;
-        let topic = r.str(false)?;
-        let partition = r.i32()?;
         Ok(Self {
-            group,
-            topic,
-            partition,
+            group: r.str(false)?,
+            topic: r.str(false)?,
+            partition: r.i32()?,
         })
     }
 

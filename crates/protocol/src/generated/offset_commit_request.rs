@@ -44,27 +44,22 @@ impl Message for OffsetCommitRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 8;
-        let group_id = r.str(flexible)?;
-        let generation_id_or_member_epoch = r.i32()?;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 7 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(flexible)?,
+            generation_id_or_member_epoch: r.i32()?,
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 7 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            retention_time_ms: if version <= 4 { r.i64()? } else { -1 },
+            topics: r.structs(flexible, 3, version, OffsetCommitRequestTopic::decode)?,
         };
-        let retention_time_ms = if version <= 4 { r.i64()? } else { -1 };
-        let topics = r.structs(flexible, 3, version, OffsetCommitRequestTopic::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            generation_id_or_member_epoch,
-            member_id,
-            group_instance_id,
-            retention_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -116,21 +111,19 @@ pub struct OffsetCommitRequestTopic {
 impl OffsetCommitRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 8;
-        let name = if version <= 9 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 9 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 10 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(flexible, 14, version, OffsetCommitRequestPartition::decode)?,
         };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(flexible, 14, version, OffsetCommitRequestPartition::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -181,19 +174,16 @@ impl Default for OffsetCommitRequestPartition {
 impl OffsetCommitRequestPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 8;
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = if version >= 6 { r.i32()? } else { -1 };
-        let committed_metadata = r.opt_str(flexible, true)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            committed_offset: r.i64()?,
+            committed_leader_epoch: if version >= 6 { r.i32()? } else { -1 },
+            committed_metadata: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            committed_offset,
-            committed_leader_epoch,
-            committed_metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

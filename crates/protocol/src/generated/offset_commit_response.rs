@@ -23,15 +23,14 @@ impl Message for OffsetCommitResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 8;
-        let throttle_time_ms = if version >= 3 { r.i32()? } else { 0 };
-        let topics = r.structs(flexible, 3, version, OffsetCommitResponseTopic::decode)?;
+        let this = Self {
+            throttle_time_ms: if version >= 3 { r.i32()? } else { 0 },
+            topics: r.structs(flexible, 3, version, OffsetCommitResponseTopic::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -67,21 +66,19 @@ pub struct OffsetCommitResponseTopic {
 impl OffsetCommitResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 8;
-        let name = if version <= 9 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 9 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 10 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(flexible, 6, version, OffsetCommitResponsePartition::decode)?,
         };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(flexible, 6, version, OffsetCommitResponsePartition::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,15 +114,14 @@ pub struct OffsetCommitResponsePartition {
 impl OffsetCommitResponsePartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 8;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -44,29 +44,24 @@ impl Message for OffsetCommitValue {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let offset = r.i64()?;
-        let leader_epoch = if version >= 3 { r.i32()? } else { -1 };
-        let metadata = r.str(flexible)?;
-        let commit_timestamp = r.i64()?;
-        let expire_timestamp = if version == 1 { r.i64()? } else { -1 };
-        let mut topic_id = Uuid::ZERO;
+        let mut this = Self {
+            offset: r.i64()?,
+            leader_epoch: if version >= 3 { r.i32()? } else { -1 },
+            metadata: r.str(flexible)?,
+            commit_timestamp: r.i64()?,
+            expire_timestamp: if version == 1 { r.i64()? } else { -1 },
+            topic_id: Uuid::ZERO,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 => topic_id = r.uuid()?,
+                    0 => this.topic_id = r.uuid()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            offset,
-            leader_epoch,
-            metadata,
-            commit_timestamp,
-            expire_timestamp,
-            topic_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,9 +20,10 @@ impl Message for OffsetDeleteRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(false)?;
-        let topics = r.structs(false, 6, version, OffsetDeleteRequestTopic::decode)?;
-        Ok(Self { group_id, topics })
+        Ok(Self {
+            group_id: r.str(false)?,
+            topics: r.structs(false, 6, version, OffsetDeleteRequestTopic::decode)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -49,9 +50,10 @@ pub struct OffsetDeleteRequestTopic {
 
 impl OffsetDeleteRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(false)?;
-        let partitions = r.structs(false, 4, version, OffsetDeleteRequestPartition::decode)?;
-        Ok(Self { name, partitions })
+        Ok(Self {
+            name: r.str(false)?,
+            partitions: r.structs(false, 4, version, OffsetDeleteRequestPartition::decode)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -75,8 +77,9 @@ pub struct OffsetDeleteRequestPartition {
 
 impl OffsetDeleteRequestPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        Ok(Self { partition_index })
+        Ok(Self {
+            partition_index: r.i32()?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,13 +22,10 @@ impl Message for OffsetDeleteResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(false, 6, version, OffsetDeleteResponseTopic::decode)?;
         Ok(Self {
-            error_code,
-            throttle_time_ms,
-            topics,
+            error_code: r.i16()?,
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(false, 6, version, OffsetDeleteResponseTopic::decode)?,
         })
     }
 
@@ -57,9 +54,10 @@ pub struct OffsetDeleteResponseTopic {
 
 impl OffsetDeleteResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(false)?;
-        let partitions = r.structs(false, 6, version, OffsetDeleteResponsePartition::decode)?;
-        Ok(Self { name, partitions })
+        Ok(Self {
+            name: r.str(false)?,
+            partitions: r.structs(false, 6, version, OffsetDeleteResponsePartition::decode)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -85,11 +83,9 @@ pub struct OffsetDeleteResponsePartition {
 
 impl OffsetDeleteResponsePartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
         Ok(Self {
-            partition_index,
-            error_code,
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
         })
     }
 

@@ -38,37 +38,34 @@ impl Message for OffsetFetchRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 6;
-        let group_id = if version <= 7 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            group_id: if version <= 7 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topics: if version <= 7 {
+                r.opt_structs(
+                    flexible,
+                    version >= 2,
+                    3,
+                    version,
+                    OffsetFetchRequestTopic::decode,
+                )?
+            } else {
+                Some(Vec::new())
+            },
+            groups: if version >= 8 {
+                r.structs(true, 3, version, OffsetFetchRequestGroup::decode)?
+            } else {
+                Vec::new()
+            },
+            require_stable: if version >= 7 { r.bool()? } else { false },
         };
-        let topics = if version <= 7 {
-            r.opt_structs(
-                flexible,
-                version >= 2,
-                3,
-                version,
-                OffsetFetchRequestTopic::decode,
-            )?
-        } else {
-            Some(Vec::new())
-        };
-        let groups = if version >= 8 {
-            r.structs(true, 3, version, OffsetFetchRequestGroup::decode)?
-        } else {
-            Vec::new()
-        };
-        let require_stable = if version >= 7 { r.bool()? } else { false };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            topics,
-            groups,
-            require_stable,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -132,15 +129,14 @@ pub struct OffsetFetchRequestTopic {
 impl OffsetFetchRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let name = r.str(flexible)?;
-        let partition_indexes = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partition_indexes: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            partition_indexes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -180,21 +176,18 @@ impl Default for OffsetFetchRequestGroup {
 
 impl OffsetFetchRequestGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let member_id = if version >= 9 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(true)?,
+            member_id: if version >= 9 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            member_epoch: if version >= 9 { r.i32()? } else { -1 },
+            topics: r.opt_structs(true, true, 3, version, OffsetFetchRequestTopics::decode)?,
         };
-        let member_epoch = if version >= 9 { r.i32()? } else { -1 };
-        let topics = r.opt_structs(true, true, 3, version, OffsetFetchRequestTopics::decode)?;
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            member_id,
-            member_epoch,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -236,19 +229,17 @@ pub struct OffsetFetchRequestTopics {
 
 impl OffsetFetchRequestTopics {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = if version <= 9 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 9 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 10 { r.uuid()? } else { Uuid::ZERO },
+            partition_indexes: r.numbers(true, Reader::i32)?,
         };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
-        let partition_indexes = r.numbers(true, Reader::i32)?;
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            topic_id,
-            partition_indexes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

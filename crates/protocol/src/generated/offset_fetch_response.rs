@@ -27,31 +27,28 @@ impl Message for OffsetFetchResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 6;
-        let throttle_time_ms = if version >= 3 { r.i32()? } else { 0 };
-        let topics = if version <= 7 {
-            r.structs(flexible, 3, version, OffsetFetchResponseTopic::decode)?
-        } else {
-            Vec::new()
-        };
-        let error_code = if (2..=7).contains(&version) {
-            r.i16()?
-        } else {
-            0
-        };
-        let groups = if version >= 8 {
-            r.structs(true, 5, version, OffsetFetchResponseGroup::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            throttle_time_ms: if version >= 3 { r.i32()? } else { 0 },
+            topics: if version <= 7 {
+                r.structs(flexible, 3, version, OffsetFetchResponseTopic::decode)?
+            } else {
+                Vec::new()
+            },
+            error_code: if (2..=7).contains(&version) {
+                r.i16()?
+            } else {
+                0
+            },
+            groups: if version >= 8 {
+                r.structs(true, 5, version, OffsetFetchResponseGroup::decode)?
+            } else {
+                Vec::new()
+            },
         };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-            error_code,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -108,12 +105,14 @@ pub struct OffsetFetchResponseTopic {
 impl OffsetFetchResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let name = r.str(flexible)?;
-        let partitions = r.structs(flexible, 16, version, OffsetFetchResponsePartition::decode)?;
+        let this = Self {
+            name: r.str(flexible)?,
+            partitions: r.structs(flexible, 16, version, OffsetFetchResponsePartition::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -162,21 +161,17 @@ impl Default for OffsetFetchResponsePartition {
 impl OffsetFetchResponsePartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = if version >= 5 { r.i32()? } else { -1 };
-        let metadata = r.opt_str(flexible, true)?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            committed_offset: r.i64()?,
+            committed_leader_epoch: if version >= 5 { r.i32()? } else { -1 },
+            metadata: r.opt_str(flexible, true)?,
+            error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            committed_offset,
-            committed_leader_epoch,
-            metadata,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -213,15 +208,13 @@ pub struct OffsetFetchResponseGroup {
 
 impl OffsetFetchResponseGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 3, version, OffsetFetchResponseTopics::decode)?;
-        let error_code = r.i16()?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 3, version, OffsetFetchResponseTopics::decode)?,
+            error_code: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            topics,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -251,19 +244,17 @@ pub struct OffsetFetchResponseTopics {
 
 impl OffsetFetchResponseTopics {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = if version <= 9 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 9 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 10 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(true, 20, version, OffsetFetchResponsePartitions::decode)?,
         };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(true, 20, version, OffsetFetchResponsePartitions::decode)?;
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -313,19 +304,15 @@ impl Default for OffsetFetchResponsePartitions {
 
 impl OffsetFetchResponsePartitions {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = r.i32()?;
-        let metadata = r.opt_str(true, true)?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            committed_offset: r.i64()?,
+            committed_leader_epoch: r.i32()?,
+            metadata: r.opt_str(true, true)?,
+            error_code: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            committed_offset,
-            committed_leader_epoch,
-            metadata,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -30,12 +30,14 @@ impl Message for OffsetForLeaderEpochRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let replica_id = if version >= 3 { r.i32()? } else { -2 };
-        let topics = r.structs(flexible, 3, version, OffsetForLeaderTopic::decode)?;
+        let this = Self {
+            replica_id: if version >= 3 { r.i32()? } else { -2 },
+            topics: r.structs(flexible, 3, version, OffsetForLeaderTopic::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { replica_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -69,12 +71,14 @@ pub struct OffsetForLeaderTopic {
 impl OffsetForLeaderTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let topic = r.str(flexible)?;
-        let partitions = r.structs(flexible, 12, version, OffsetForLeaderPartition::decode)?;
+        let this = Self {
+            topic: r.str(flexible)?,
+            partitions: r.structs(flexible, 12, version, OffsetForLeaderPartition::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topic, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,17 +121,15 @@ impl Default for OffsetForLeaderPartition {
 impl OffsetForLeaderPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let partition = r.i32()?;
-        let current_leader_epoch = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            partition: r.i32()?,
+            current_leader_epoch: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition,
-            current_leader_epoch,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

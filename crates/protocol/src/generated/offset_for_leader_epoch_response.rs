@@ -21,15 +21,14 @@ impl Message for OffsetForLeaderEpochResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 4;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(flexible, 3, version, OffsetForLeaderTopicResult::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(flexible, 3, version, OffsetForLeaderTopicResult::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -61,12 +60,14 @@ pub struct OffsetForLeaderTopicResult {
 impl OffsetForLeaderTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let topic = r.str(flexible)?;
-        let partitions = r.structs(flexible, 18, version, EpochEndOffset::decode)?;
+        let this = Self {
+            topic: r.str(flexible)?,
+            partitions: r.structs(flexible, 18, version, EpochEndOffset::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { topic, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -107,19 +108,16 @@ impl Default for EpochEndOffset {
 impl EpochEndOffset {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 4;
-        let error_code = r.i16()?;
-        let partition = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let end_offset = r.i64()?;
+        let this = Self {
+            error_code: r.i16()?,
+            partition: r.i32()?,
+            leader_epoch: r.i32()?,
+            end_offset: r.i64()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            partition,
-            leader_epoch,
-            end_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -18,9 +18,9 @@ impl Message for OttlaAlterBucketRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let action = r.i8()?;
+        let this = Self { action: r.i8()? };
         r.skip_tags()?;
-        Ok(Self { action })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,15 +22,13 @@ impl Message for OttlaAlterBucketResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let flushes_asked = r.i64()?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            flushes_asked: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            flushes_asked,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -44,43 +44,31 @@ impl Message for OttlaAlterLinkRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let name = r.str(true)?;
-        let action = r.i8()?;
-        let validate_only = r.bool()?;
-        let settings = r.strs(true)?;
-        let items = r.strs(true)?;
-        let timeout_ms = r.i32()?;
-        let is_unfenced = r.bool()?;
-        let allows_everyone = r.bool()?;
-        let is_forced = r.bool()?;
-        let source_cluster_id = r.str(true)?;
-        let mut keeps_all = false;
-        let mut reversed = Vec::new();
-        let mut users = Vec::new();
+        let mut this = Self {
+            name: r.str(true)?,
+            action: r.i8()?,
+            validate_only: r.bool()?,
+            settings: r.strs(true)?,
+            items: r.strs(true)?,
+            timeout_ms: r.i32()?,
+            is_unfenced: r.bool()?,
+            allows_everyone: r.bool()?,
+            is_forced: r.bool()?,
+            source_cluster_id: r.str(true)?,
+            keeps_all: false,
+            reversed: Vec::new(),
+            users: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => keeps_all = r.bool()?,
-                1 => reversed = r.structs(true, 46, version, ReversedTopic::decode)?,
-                2 => users = r.strs(true)?,
+                0 => this.keeps_all = r.bool()?,
+                1 => this.reversed = r.structs(true, 46, version, ReversedTopic::decode)?,
+                2 => this.users = r.strs(true)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            name,
-            action,
-            validate_only,
-            settings,
-            items,
-            timeout_ms,
-            is_unfenced,
-            allows_everyone,
-            is_forced,
-            source_cluster_id,
-            keeps_all,
-            reversed,
-            users,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -139,19 +127,15 @@ pub struct ReversedTopic {
 
 impl ReversedTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let source_topic_id = r.uuid()?;
-        let source_epoch = r.i32()?;
-        let current_at_ms = r.i64()?;
-        let ends = r.numbers(true, Reader::i64)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            source_topic_id: r.uuid()?,
+            source_epoch: r.i32()?,
+            current_at_ms: r.i64()?,
+            ends: r.numbers(true, Reader::i64)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            source_topic_id,
-            source_epoch,
-            current_at_ms,
-            ends,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

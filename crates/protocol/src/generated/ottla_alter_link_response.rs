@@ -24,17 +24,14 @@ impl Message for OttlaAlterLinkResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let topics = r.structs(true, 6, version, PlannedTopic::decode)?;
-        let notes = r.strs(true)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            topics: r.structs(true, 6, version, PlannedTopic::decode)?,
+            notes: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            topics,
-            notes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -64,10 +61,12 @@ pub struct PlannedTopic {
 
 impl PlannedTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.i32()?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

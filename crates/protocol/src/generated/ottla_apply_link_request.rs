@@ -24,15 +24,13 @@ impl Message for OttlaApplyLinkRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let link_id = r.uuid()?;
-        let partitions = r.structs(true, 29, version, AppliedPartition::decode)?;
-        let groups = r.structs(true, 4, version, AppliedGroup::decode)?;
+        let this = Self {
+            link_id: r.uuid()?,
+            partitions: r.structs(true, 29, version, AppliedPartition::decode)?,
+            groups: r.structs(true, 4, version, AppliedGroup::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            link_id,
-            partitions,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,15 +66,13 @@ impl Default for AppliedPartition {
 
 impl AppliedPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let log_start = r.i64()?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            log_start: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partition,
-            log_start,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -103,23 +99,20 @@ pub struct AppliedGroup {
 
 impl AppliedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let step = r.i8()?;
-        let mut is_share = false;
-        let offsets = r.structs(true, 30, version, AppliedOffset::decode)?;
+        let mut this = Self {
+            group_id: r.str(true)?,
+            step: r.i8()?,
+            is_share: false,
+            offsets: r.structs(true, 30, version, AppliedOffset::decode)?,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => is_share = r.bool()?,
+                0 => this.is_share = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            group_id,
-            step,
-            is_share,
-            offsets,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -152,17 +145,14 @@ pub struct AppliedOffset {
 
 impl AppliedOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
-        let metadata = r.str(true)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            offset: r.i64()?,
+            metadata: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partition,
-            offset,
-            metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -24,17 +24,14 @@ impl Message for OttlaApplyLinkResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let partition_errors = r.numbers(true, Reader::i16)?;
-        let group_errors = r.numbers(true, Reader::i16)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            partition_errors: r.numbers(true, Reader::i16)?,
+            group_errors: r.numbers(true, Reader::i16)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            partition_errors,
-            group_errors,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

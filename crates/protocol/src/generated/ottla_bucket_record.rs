@@ -24,15 +24,13 @@ impl Message for OttlaBucketRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let space = r.uuid()?;
-        let earlier_spaces = r.numbers(true, Reader::uuid)?;
-        let last_version = r.i64()?;
+        let this = Self {
+            space: r.uuid()?,
+            earlier_spaces: r.numbers(true, Reader::uuid)?,
+            last_version: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            space,
-            earlier_spaces,
-            last_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -30,21 +30,16 @@ impl Message for OttlaCustodyRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let writers = r.structs(true, 17, version, CustodyWriter::decode)?;
-        let forgotten_end = r.i64()?;
-        let stored_end = r.i64()?;
-        let doubts = r.structs(true, 18, version, CustodyDoubt::decode)?;
-        let flushes_asked = r.i64()?;
-        let flushes_done = r.i64()?;
+        let this = Self {
+            writers: r.structs(true, 17, version, CustodyWriter::decode)?,
+            forgotten_end: r.i64()?,
+            stored_end: r.i64()?,
+            doubts: r.structs(true, 18, version, CustodyDoubt::decode)?,
+            flushes_asked: r.i64()?,
+            flushes_done: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            writers,
-            forgotten_end,
-            stored_end,
-            doubts,
-            flushes_asked,
-            flushes_done,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -71,10 +66,12 @@ pub struct CustodyWriter {
 
 impl CustodyWriter {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let nonce = r.i64()?;
-        let end = r.i64()?;
+        let this = Self {
+            nonce: r.i64()?,
+            end: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { nonce, end })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -96,10 +93,12 @@ pub struct CustodyDoubt {
 
 impl CustodyDoubt {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let space = r.uuid()?;
-        let reason = r.i8()?;
+        let this = Self {
+            space: r.uuid()?,
+            reason: r.i8()?,
+        };
         r.skip_tags()?;
-        Ok(Self { space, reason })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

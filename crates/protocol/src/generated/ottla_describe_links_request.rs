@@ -18,9 +18,11 @@ impl Message for OttlaDescribeLinksRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let with_records = r.bool()?;
+        let this = Self {
+            with_records: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self { with_records })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -29,19 +29,15 @@ impl Message for OttlaDescribeLinksResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let metadata_offset = r.i64()?;
-        let records = r.structs(true, 2, version, MetadataEntry::decode)?;
-        let links = r.structs(true, 47, version, LinkReport::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            metadata_offset: r.i64()?,
+            records: r.structs(true, 2, version, MetadataEntry::decode)?,
+            links: r.structs(true, 47, version, LinkReport::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            metadata_offset,
-            records,
-            links,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -70,9 +66,11 @@ pub struct MetadataEntry {
 
 impl MetadataEntry {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let record = r.bytes(true)?;
+        let this = Self {
+            record: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { record })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -138,46 +136,33 @@ impl Default for LinkReport {
 
 impl LinkReport {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let link_id = r.uuid()?;
-        let problem = r.str(true)?;
-        let copied_bytes = r.i64()?;
-        let forwarded_bytes = r.i64()?;
-        let is_steward = r.bool()?;
-        let warnings = r.strs(true)?;
-        let offsets_age_ms = r.i64()?;
-        let active_groups = r.strs(true)?;
-        let waiting_groups = r.strs(true)?;
-        let mut objections = Vec::new();
-        let mut blockers = Vec::new();
-        let mut checked_ms = -1;
-        let mut is_throttled = false;
-        let partitions = r.structs(true, 76, version, PartitionReport::decode)?;
+        let mut this = Self {
+            link_id: r.uuid()?,
+            problem: r.str(true)?,
+            copied_bytes: r.i64()?,
+            forwarded_bytes: r.i64()?,
+            is_steward: r.bool()?,
+            warnings: r.strs(true)?,
+            offsets_age_ms: r.i64()?,
+            active_groups: r.strs(true)?,
+            waiting_groups: r.strs(true)?,
+            objections: Vec::new(),
+            blockers: Vec::new(),
+            checked_ms: -1,
+            is_throttled: false,
+            partitions: r.structs(true, 76, version, PartitionReport::decode)?,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => objections = r.strs(true)?,
-                1 => blockers = r.strs(true)?,
-                2 => checked_ms = r.i64()?,
-                3 => is_throttled = r.bool()?,
+                0 => this.objections = r.strs(true)?,
+                1 => this.blockers = r.strs(true)?,
+                2 => this.checked_ms = r.i64()?,
+                3 => this.is_throttled = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            link_id,
-            problem,
-            copied_bytes,
-            forwarded_bytes,
-            is_steward,
-            warnings,
-            offsets_age_ms,
-            active_groups,
-            waiting_groups,
-            objections,
-            blockers,
-            checked_ms,
-            is_throttled,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -284,47 +269,33 @@ impl Default for PartitionReport {
 
 impl PartitionReport {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let log_start = r.i64()?;
-        let end = r.i64()?;
-        let stable_end = r.i64()?;
-        let source_end = r.i64()?;
-        let behind_ms = r.i64()?;
-        let quiet_ms = r.i64()?;
-        let has_direct_producers = r.bool()?;
-        let problem = r.str(true)?;
-        let refusal = r.str(true)?;
-        let mut last_commit = -1;
-        let mut unsettled_ms = -1;
-        let mut open = Vec::new();
+        let mut this = Self {
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            leader_epoch: r.i32()?,
+            log_start: r.i64()?,
+            end: r.i64()?,
+            stable_end: r.i64()?,
+            source_end: r.i64()?,
+            behind_ms: r.i64()?,
+            quiet_ms: r.i64()?,
+            has_direct_producers: r.bool()?,
+            problem: r.str(true)?,
+            refusal: r.str(true)?,
+            last_commit: -1,
+            unsettled_ms: -1,
+            open: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => last_commit = r.i64()?,
-                1 => unsettled_ms = r.i64()?,
-                2 => open = r.structs(true, 17, version, OpenTransaction::decode)?,
+                0 => this.last_commit = r.i64()?,
+                1 => this.unsettled_ms = r.i64()?,
+                2 => this.open = r.structs(true, 17, version, OpenTransaction::decode)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            topic_id,
-            partition,
-            leader_epoch,
-            log_start,
-            end,
-            stable_end,
-            source_end,
-            behind_ms,
-            quiet_ms,
-            has_direct_producers,
-            problem,
-            refusal,
-            last_commit,
-            unsettled_ms,
-            open,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -374,13 +345,12 @@ pub struct OpenTransaction {
 
 impl OpenTransaction {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let producer_id = r.i64()?;
-        let offset = r.i64()?;
+        let this = Self {
+            producer_id: r.i64()?,
+            offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            producer_id,
-            offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -58,55 +58,36 @@ impl Message for OttlaHeadRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topic_id = r.uuid()?;
-        let partition_id = r.i32()?;
-        let version_ = r.i64()?;
-        let log_start = r.i64()?;
-        let tiered_end = r.i64()?;
-        let compacted_end = r.i64()?;
-        let last_epoch = r.i32()?;
-        let unprotected_end = r.i64()?;
-        let record_bytes = r.i64()?;
-        let max_timestamp = r.i64()?;
-        let manifest_space = r.uuid()?;
-        let manifest_stamp = r.i64()?;
-        let manifest_nonce = r.i64()?;
-        let manifest_bytes = r.i32()?;
-        let manifest_crc = r.i32()?;
-        let floor = r.i64()?;
-        let floor_epoch = r.i32()?;
-        let diskless_until = r.i64()?;
-        let pointers_end = r.i64()?;
-        let mut at_stake = 0;
+        let mut this = Self {
+            topic_id: r.uuid()?,
+            partition_id: r.i32()?,
+            version: r.i64()?,
+            log_start: r.i64()?,
+            tiered_end: r.i64()?,
+            compacted_end: r.i64()?,
+            last_epoch: r.i32()?,
+            unprotected_end: r.i64()?,
+            record_bytes: r.i64()?,
+            max_timestamp: r.i64()?,
+            manifest_space: r.uuid()?,
+            manifest_stamp: r.i64()?,
+            manifest_nonce: r.i64()?,
+            manifest_bytes: r.i32()?,
+            manifest_crc: r.i32()?,
+            floor: r.i64()?,
+            floor_epoch: r.i32()?,
+            diskless_until: r.i64()?,
+            pointers_end: r.i64()?,
+            at_stake: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => at_stake = r.i64()?,
+                0 => this.at_stake = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            topic_id,
-            partition_id,
-            version: version_,
-            log_start,
-            tiered_end,
-            compacted_end,
-            last_epoch,
-            unprotected_end,
-            record_bytes,
-            max_timestamp,
-            manifest_space,
-            manifest_stamp,
-            manifest_nonce,
-            manifest_bytes,
-            manifest_crc,
-            floor,
-            floor_epoch,
-            diskless_until,
-            pointers_end,
-            at_stake,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

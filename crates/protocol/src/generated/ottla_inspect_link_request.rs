@@ -26,17 +26,14 @@ impl Message for OttlaInspectLinkRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let link_id = r.uuid()?;
-        let subject = r.i8()?;
-        let ranges = r.structs(true, 37, version, InspectedRange::decode)?;
-        let groups = r.strs(true)?;
+        let this = Self {
+            link_id: r.uuid()?,
+            subject: r.i8()?,
+            ranges: r.structs(true, 37, version, InspectedRange::decode)?,
+            groups: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            link_id,
-            subject,
-            ranges,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -65,17 +62,14 @@ pub struct InspectedRange {
 
 impl InspectedRange {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let from = r.i64()?;
-        let to = r.i64()?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            from: r.i64()?,
+            to: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partition,
-            from,
-            to,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

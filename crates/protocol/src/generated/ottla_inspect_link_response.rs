@@ -30,21 +30,16 @@ impl Message for OttlaInspectLinkResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let ranges = r.structs(true, 18, version, RangeResult::decode)?;
-        let groups = r.structs(true, 6, version, GroupResult::decode)?;
-        let findings = r.structs(true, 4, version, Finding::decode)?;
-        let users = r.structs(true, 2, version, StoredUser::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            ranges: r.structs(true, 18, version, RangeResult::decode)?,
+            groups: r.structs(true, 6, version, GroupResult::decode)?,
+            findings: r.structs(true, 4, version, Finding::decode)?,
+            users: r.structs(true, 2, version, StoredUser::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            ranges,
-            groups,
-            findings,
-            users,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,15 +73,13 @@ pub struct RangeResult {
 
 impl RangeResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let next = r.i64()?;
-        let records = r.i64()?;
-        let commits = r.structs(true, 43, version, FoundCommit::decode)?;
+        let this = Self {
+            next: r.i64()?,
+            records: r.i64()?,
+            commits: r.structs(true, 43, version, FoundCommit::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            next,
-            records,
-            commits,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,21 +110,16 @@ pub struct FoundCommit {
 
 impl FoundCommit {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let timestamp_ms = r.i64()?;
-        let offset = r.i64()?;
-        let first_record = r.i64()?;
-        let last_record = r.i64()?;
+        let this = Self {
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            timestamp_ms: r.i64()?,
+            offset: r.i64()?,
+            first_record: r.i64()?,
+            last_record: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            producer_id,
-            producer_epoch,
-            timestamp_ms,
-            offset,
-            first_record,
-            last_record,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -161,17 +149,14 @@ pub struct GroupResult {
 
 impl GroupResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let is_share = r.bool()?;
-        let has_members = r.bool()?;
-        let offsets = r.structs(true, 15, version, FoundOffset::decode)?;
+        let this = Self {
+            error_code: r.i16()?,
+            is_share: r.bool()?,
+            has_members: r.bool()?,
+            offsets: r.structs(true, 15, version, FoundOffset::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            is_share,
-            has_members,
-            offsets,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -199,17 +184,14 @@ pub struct FoundOffset {
 
 impl FoundOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(true)?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
-        let metadata = r.str(true)?;
+        let this = Self {
+            topic: r.str(true)?,
+            partition: r.i32()?,
+            offset: r.i64()?,
+            metadata: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic,
-            partition,
-            offset,
-            metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -235,15 +217,13 @@ pub struct Finding {
 
 impl Finding {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subject = r.str(true)?;
-        let is_blocking = r.bool()?;
-        let text = r.str(true)?;
+        let this = Self {
+            subject: r.str(true)?,
+            is_blocking: r.bool()?,
+            text: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subject,
-            is_blocking,
-            text,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -264,9 +244,11 @@ pub struct StoredUser {
 
 impl StoredUser {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let record = r.bytes(true)?;
+        let this = Self {
+            record: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { record })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -26,17 +26,14 @@ impl Message for OttlaLinkItemRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let link_id = r.uuid()?;
-        let kind = r.i8()?;
-        let key = r.str(true)?;
-        let state = r.i8()?;
+        let this = Self {
+            link_id: r.uuid()?,
+            kind: r.i8()?,
+            key: r.str(true)?,
+            state: r.i8()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            link_id,
-            kind,
-            key,
-            state,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

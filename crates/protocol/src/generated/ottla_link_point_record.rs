@@ -30,21 +30,16 @@ impl Message for OttlaLinkPointRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let link_id = r.uuid()?;
-        let number = r.i64()?;
-        let doubt = r.str(true)?;
-        let ends = r.structs(true, 29, version, SettledEnd::decode)?;
-        let offsets = r.structs(true, 31, version, SettledOffset::decode)?;
-        let positions = r.structs(true, 13, version, SourcePosition::decode)?;
+        let this = Self {
+            link_id: r.uuid()?,
+            number: r.i64()?,
+            doubt: r.str(true)?,
+            ends: r.structs(true, 29, version, SettledEnd::decode)?,
+            offsets: r.structs(true, 31, version, SettledOffset::decode)?,
+            positions: r.structs(true, 13, version, SourcePosition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            link_id,
-            number,
-            doubt,
-            ends,
-            offsets,
-            positions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -73,15 +68,13 @@ pub struct SettledEnd {
 
 impl SettledEnd {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let end = r.i64()?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            end: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partition,
-            end,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -110,19 +103,15 @@ pub struct SettledOffset {
 
 impl SettledOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
-        let metadata = r.str(true)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            offset: r.i64()?,
+            metadata: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            topic_id,
-            partition,
-            offset,
-            metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -147,10 +136,12 @@ pub struct SourcePosition {
 
 impl SourcePosition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let offset = r.i64()?;
+        let this = Self {
+            partition: r.i32()?,
+            offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { partition, offset })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

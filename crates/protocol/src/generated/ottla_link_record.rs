@@ -34,31 +34,24 @@ impl Message for OttlaLinkRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let link_id = r.uuid()?;
-        let name = r.str(true)?;
-        let source_cluster_id = r.str(true)?;
-        let settings = r.strs(true)?;
-        let attempts = r.i64()?;
-        let has_failed_over = r.bool()?;
-        let is_deleted = r.bool()?;
-        let mut expects_topics = false;
+        let mut this = Self {
+            link_id: r.uuid()?,
+            name: r.str(true)?,
+            source_cluster_id: r.str(true)?,
+            settings: r.strs(true)?,
+            attempts: r.i64()?,
+            has_failed_over: r.bool()?,
+            is_deleted: r.bool()?,
+            expects_topics: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => expects_topics = r.bool()?,
+                0 => this.expects_topics = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            link_id,
-            name,
-            source_cluster_id,
-            settings,
-            attempts,
-            has_failed_over,
-            is_deleted,
-            expects_topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

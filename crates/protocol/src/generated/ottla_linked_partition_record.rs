@@ -88,62 +88,42 @@ impl Message for OttlaLinkedPartitionRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topic_id = r.uuid()?;
-        let partition_id = r.i32()?;
-        let version_ = r.i64()?;
-        let leader_epoch = r.i32()?;
-        let source_epoch = r.i32()?;
-        let epoch_start = r.i64()?;
-        let previous_epoch = r.i32()?;
-        let current_at_ms = r.i64()?;
-        let may_skip = r.bool()?;
-        let skipped = r.i64()?;
-        let stopped = r.str(true)?;
-        let end = r.i64()?;
-        let source_end = r.i64()?;
-        let aborted = r.numbers(true, Reader::i64)?;
-        let is_closed = r.bool()?;
-        let mut commits_from = -1;
-        let mut discard_from = -1;
-        let mut discard_epoch = -1;
-        let mut stable_end = -1;
-        let mut gap_from = -1;
-        let mut is_split = false;
+        let mut this = Self {
+            topic_id: r.uuid()?,
+            partition_id: r.i32()?,
+            version: r.i64()?,
+            leader_epoch: r.i32()?,
+            source_epoch: r.i32()?,
+            epoch_start: r.i64()?,
+            previous_epoch: r.i32()?,
+            current_at_ms: r.i64()?,
+            may_skip: r.bool()?,
+            skipped: r.i64()?,
+            stopped: r.str(true)?,
+            end: r.i64()?,
+            source_end: r.i64()?,
+            aborted: r.numbers(true, Reader::i64)?,
+            is_closed: r.bool()?,
+            commits_from: -1,
+            discard_from: -1,
+            discard_epoch: -1,
+            stable_end: -1,
+            gap_from: -1,
+            is_split: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => commits_from = r.i64()?,
-                1 => discard_from = r.i64()?,
-                2 => discard_epoch = r.i32()?,
-                3 => stable_end = r.i64()?,
-                4 => gap_from = r.i64()?,
-                5 => is_split = r.bool()?,
+                0 => this.commits_from = r.i64()?,
+                1 => this.discard_from = r.i64()?,
+                2 => this.discard_epoch = r.i32()?,
+                3 => this.stable_end = r.i64()?,
+                4 => this.gap_from = r.i64()?,
+                5 => this.is_split = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            topic_id,
-            partition_id,
-            version: version_,
-            leader_epoch,
-            source_epoch,
-            epoch_start,
-            previous_epoch,
-            current_at_ms,
-            may_skip,
-            skipped,
-            stopped,
-            end,
-            source_end,
-            aborted,
-            is_closed,
-            commits_from,
-            discard_from,
-            discard_epoch,
-            stable_end,
-            gap_from,
-            is_split,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

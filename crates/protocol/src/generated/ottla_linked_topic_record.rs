@@ -46,44 +46,31 @@ impl Message for OttlaLinkedTopicRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topic_id = r.uuid()?;
-        let link_id = r.uuid()?;
-        let source_topic_id = r.uuid()?;
-        let first_epoch = r.i32()?;
-        let phase = r.i8()?;
-        let attempt = r.i64()?;
-        let timeout_ms = r.i32()?;
-        let is_unfenced = r.bool()?;
-        let allows_everyone = r.bool()?;
-        let is_forced = r.bool()?;
-        let fence = r.i8()?;
-        let failure = r.str(true)?;
-        let mut is_gone = false;
-        let mut keeps_all = false;
+        let mut this = Self {
+            topic_id: r.uuid()?,
+            link_id: r.uuid()?,
+            source_topic_id: r.uuid()?,
+            first_epoch: r.i32()?,
+            phase: r.i8()?,
+            attempt: r.i64()?,
+            timeout_ms: r.i32()?,
+            is_unfenced: r.bool()?,
+            allows_everyone: r.bool()?,
+            is_forced: r.bool()?,
+            fence: r.i8()?,
+            failure: r.str(true)?,
+            is_gone: false,
+            keeps_all: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => is_gone = r.bool()?,
-                1 => keeps_all = r.bool()?,
+                0 => this.is_gone = r.bool()?,
+                1 => this.keeps_all = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            topic_id,
-            link_id,
-            source_topic_id,
-            first_epoch,
-            phase,
-            attempt,
-            timeout_ms,
-            is_unfenced,
-            allows_everyone,
-            is_forced,
-            fence,
-            failure,
-            is_gone,
-            keeps_all,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

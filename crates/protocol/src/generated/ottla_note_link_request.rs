@@ -25,15 +25,13 @@ impl Message for OttlaNoteLinkRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let link_id = r.uuid()?;
-        let proposals = r.structs(true, 2, version, Proposal::decode)?;
-        let topics = r.structs(true, 43, version, FollowedTopic::decode)?;
+        let this = Self {
+            link_id: r.uuid()?,
+            proposals: r.structs(true, 2, version, Proposal::decode)?,
+            topics: r.structs(true, 43, version, FollowedTopic::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            link_id,
-            proposals,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -55,9 +53,11 @@ pub struct Proposal {
 
 impl Proposal {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let record = r.bytes(true)?;
+        let this = Self {
+            record: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { record })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -86,21 +86,16 @@ pub struct FollowedTopic {
 
 impl FollowedTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let source_topic_id = r.uuid()?;
-        let partitions = r.i32()?;
-        let source_epoch = r.i32()?;
-        let settings = r.strs(true)?;
-        let adopted_id = r.uuid()?;
+        let this = Self {
+            name: r.str(true)?,
+            source_topic_id: r.uuid()?,
+            partitions: r.i32()?,
+            source_epoch: r.i32()?,
+            settings: r.strs(true)?,
+            adopted_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            source_topic_id,
-            partitions,
-            source_epoch,
-            settings,
-            adopted_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

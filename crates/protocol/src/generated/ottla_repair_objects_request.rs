@@ -22,15 +22,13 @@ impl Message for OttlaRepairObjectsRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let partitions = r.structs(true, 7, version, PartitionToRepair::decode)?;
-        let reads_records = r.bool()?;
-        let timeout_ms = r.i32()?;
+        let this = Self {
+            partitions: r.structs(true, 7, version, PartitionToRepair::decode)?,
+            reads_records: r.bool()?,
+            timeout_ms: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partitions,
-            reads_records,
-            timeout_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -56,15 +54,13 @@ pub struct PartitionToRepair {
 
 impl PartitionToRepair {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(true)?;
-        let partition = r.i32()?;
-        let skipped = r.structs(true, 17, version, SkippedOffsets::decode)?;
+        let this = Self {
+            topic: r.str(true)?,
+            partition: r.i32()?,
+            skipped: r.structs(true, 17, version, SkippedOffsets::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic,
-            partition,
-            skipped,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -87,10 +83,12 @@ pub struct SkippedOffsets {
 
 impl SkippedOffsets {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let start = r.i64()?;
-        let end = r.i64()?;
+        let this = Self {
+            start: r.i64()?,
+            end: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { start, end })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

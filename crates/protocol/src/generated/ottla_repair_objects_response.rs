@@ -18,9 +18,11 @@ impl Message for OttlaRepairObjectsResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let partitions = r.structs(true, 10, version, RepairedPartition::decode)?;
+        let this = Self {
+            partitions: r.structs(true, 10, version, RepairedPartition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -48,19 +50,15 @@ pub struct RepairedPartition {
 
 impl RepairedPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(true)?;
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let unreadable = r.structs(true, 19, version, UnreadableOffsets::decode)?;
+        let this = Self {
+            topic: r.str(true)?,
+            partition: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            unreadable: r.structs(true, 19, version, UnreadableOffsets::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic,
-            partition,
-            error_code,
-            error_message,
-            unreadable,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -94,17 +92,14 @@ pub struct UnreadableOffsets {
 
 impl UnreadableOffsets {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let start = r.i64()?;
-        let end = r.i64()?;
-        let reason = r.str(true)?;
-        let is_archived = r.bool()?;
+        let this = Self {
+            start: r.i64()?,
+            end: r.i64()?,
+            reason: r.str(true)?,
+            is_archived: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            start,
-            end,
-            reason,
-            is_archived,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -64,55 +64,47 @@ impl Message for PartitionChangeRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let partition_id = r.i32()?;
-        let topic_id = r.uuid()?;
-        let mut isr = None;
-        let mut leader = -2;
-        let mut replicas = None;
-        let mut removing_replicas = None;
-        let mut adding_replicas = None;
-        let mut leader_recovery_state = -1;
-        let mut directories = None;
-        let mut eligible_leader_replicas = None;
-        let mut last_known_elr = None;
-        let mut ottla_uncompared = None;
-        let mut ottla_given_up = None;
+        let mut this = Self {
+            partition_id: r.i32()?,
+            topic_id: r.uuid()?,
+            isr: None,
+            leader: -2,
+            replicas: None,
+            removing_replicas: None,
+            adding_replicas: None,
+            leader_recovery_state: -1,
+            directories: None,
+            eligible_leader_replicas: None,
+            last_known_elr: None,
+            ottla_uncompared: None,
+            ottla_given_up: None,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => isr = r.opt_numbers(true, true, Reader::i32)?,
-                1 => leader = r.i32()?,
-                2 => replicas = r.opt_numbers(true, true, Reader::i32)?,
-                3 => removing_replicas = r.opt_numbers(true, true, Reader::i32)?,
-                4 => adding_replicas = r.opt_numbers(true, true, Reader::i32)?,
-                5 => leader_recovery_state = r.i8()?,
+                0 => this.isr = r.opt_numbers(true, true, Reader::i32)?,
+                1 => this.leader = r.i32()?,
+                2 => this.replicas = r.opt_numbers(true, true, Reader::i32)?,
+                3 => this.removing_replicas = r.opt_numbers(true, true, Reader::i32)?,
+                4 => this.adding_replicas = r.opt_numbers(true, true, Reader::i32)?,
+                5 => this.leader_recovery_state = r.i8()?,
                 6 if version == 2 => {
-                    eligible_leader_replicas = r.opt_numbers(true, true, Reader::i32)?
+                    this.eligible_leader_replicas = r.opt_numbers(true, true, Reader::i32)?
                 }
-                7 if version == 2 => last_known_elr = r.opt_numbers(true, true, Reader::i32)?,
-                8 if version >= 1 => directories = r.opt_numbers(true, true, Reader::uuid)?,
+                7 if version == 2 => {
+                    this.last_known_elr = r.opt_numbers(true, true, Reader::i32)?
+                }
+                8 if version >= 1 => this.directories = r.opt_numbers(true, true, Reader::uuid)?,
                 10000 if version == 2 => {
-                    ottla_uncompared = r.opt_numbers(true, true, Reader::i32)?
+                    this.ottla_uncompared = r.opt_numbers(true, true, Reader::i32)?
                 }
-                10001 if version == 2 => ottla_given_up = r.opt_numbers(true, true, Reader::i32)?,
+                10001 if version == 2 => {
+                    this.ottla_given_up = r.opt_numbers(true, true, Reader::i32)?
+                }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition_id,
-            topic_id,
-            isr,
-            leader,
-            replicas,
-            removing_replicas,
-            adding_replicas,
-            leader_recovery_state,
-            directories,
-            eligible_leader_replicas,
-            last_known_elr,
-            ottla_uncompared,
-            ottla_given_up,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

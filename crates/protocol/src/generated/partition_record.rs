@@ -70,57 +70,47 @@ impl Message for PartitionRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let partition_id = r.i32()?;
-        let topic_id = r.uuid()?;
-        let replicas = r.numbers(true, Reader::i32)?;
-        let isr = r.numbers(true, Reader::i32)?;
-        let removing_replicas = r.numbers(true, Reader::i32)?;
-        let adding_replicas = r.numbers(true, Reader::i32)?;
-        let leader = r.i32()?;
-        let mut leader_recovery_state = 0;
-        let leader_epoch = r.i32()?;
-        let partition_epoch = r.i32()?;
-        let directories = if version >= 1 {
-            r.numbers(true, Reader::uuid)?
-        } else {
-            Vec::new()
+        let mut this = Self {
+            partition_id: r.i32()?,
+            topic_id: r.uuid()?,
+            replicas: r.numbers(true, Reader::i32)?,
+            isr: r.numbers(true, Reader::i32)?,
+            removing_replicas: r.numbers(true, Reader::i32)?,
+            adding_replicas: r.numbers(true, Reader::i32)?,
+            leader: r.i32()?,
+            leader_recovery_state: 0,
+            leader_epoch: r.i32()?,
+            partition_epoch: r.i32()?,
+            directories: if version >= 1 {
+                r.numbers(true, Reader::uuid)?
+            } else {
+                Vec::new()
+            },
+            eligible_leader_replicas: None,
+            last_known_elr: None,
+            ottla_uncompared: None,
+            ottla_given_up: None,
         };
-        let mut eligible_leader_replicas = None;
-        let mut last_known_elr = None;
-        let mut ottla_uncompared = None;
-        let mut ottla_given_up = None;
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => leader_recovery_state = r.i8()?,
+                0 => this.leader_recovery_state = r.i8()?,
                 1 if version == 2 => {
-                    eligible_leader_replicas = r.opt_numbers(true, true, Reader::i32)?
+                    this.eligible_leader_replicas = r.opt_numbers(true, true, Reader::i32)?
                 }
-                2 if version == 2 => last_known_elr = r.opt_numbers(true, true, Reader::i32)?,
+                2 if version == 2 => {
+                    this.last_known_elr = r.opt_numbers(true, true, Reader::i32)?
+                }
                 10000 if version == 2 => {
-                    ottla_uncompared = r.opt_numbers(true, true, Reader::i32)?
+                    this.ottla_uncompared = r.opt_numbers(true, true, Reader::i32)?
                 }
-                10001 if version == 2 => ottla_given_up = r.opt_numbers(true, true, Reader::i32)?,
+                10001 if version == 2 => {
+                    this.ottla_given_up = r.opt_numbers(true, true, Reader::i32)?
+                }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition_id,
-            topic_id,
-            replicas,
-            isr,
-            removing_replicas,
-            adding_replicas,
-            leader,
-            leader_recovery_state,
-            leader_epoch,
-            partition_epoch,
-            directories,
-            eligible_leader_replicas,
-            last_known_elr,
-            ottla_uncompared,
-            ottla_given_up,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -27,19 +27,16 @@ impl Message for ProduceRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 9;
-        let transactional_id = r.opt_str(flexible, true)?;
-        let acks = r.i16()?;
-        let timeout_ms = r.i32()?;
-        let topic_data = r.structs(flexible, 3, version, TopicProduceData::decode)?;
+        let this = Self {
+            transactional_id: r.opt_str(flexible, true)?,
+            acks: r.i16()?,
+            timeout_ms: r.i32()?,
+            topic_data: r.structs(flexible, 3, version, TopicProduceData::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            transactional_id,
-            acks,
-            timeout_ms,
-            topic_data,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -80,21 +77,19 @@ pub struct TopicProduceData {
 impl TopicProduceData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let name = if version <= 12 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 12 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 13 { r.uuid()? } else { Uuid::ZERO },
+            partition_data: r.structs(flexible, 6, version, PartitionProduceData::decode)?,
         };
-        let topic_id = if version == 13 { r.uuid()? } else { Uuid::ZERO };
-        let partition_data = r.structs(flexible, 6, version, PartitionProduceData::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            partition_data,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -130,12 +125,14 @@ pub struct PartitionProduceData {
 impl PartitionProduceData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let index = r.i32()?;
-        let records = r.records(flexible, true)?;
+        let this = Self {
+            index: r.i32()?,
+            records: r.records(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { index, records })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

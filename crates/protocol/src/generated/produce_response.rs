@@ -25,25 +25,23 @@ impl Message for ProduceResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 9;
-        let responses = r.structs(flexible, 3, version, TopicProduceResponse::decode)?;
-        let throttle_time_ms = r.i32()?;
-        let mut node_endpoints = Vec::new();
+        let mut this = Self {
+            responses: r.structs(flexible, 3, version, TopicProduceResponse::decode)?,
+            throttle_time_ms: r.i32()?,
+            node_endpoints: Vec::new(),
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
                     0 if version >= 10 => {
-                        node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?
+                        this.node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?
                     }
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            responses,
-            throttle_time_ms,
-            node_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -89,22 +87,24 @@ pub struct TopicProduceResponse {
 impl TopicProduceResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let name = if version <= 12 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 12 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 13 { r.uuid()? } else { Uuid::ZERO },
+            partition_responses: r.structs(
+                flexible,
+                22,
+                version,
+                PartitionProduceResponse::decode,
+            )?,
         };
-        let topic_id = if version == 13 { r.uuid()? } else { Uuid::ZERO };
-        let partition_responses =
-            r.structs(flexible, 22, version, PartitionProduceResponse::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            partition_responses,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -167,41 +167,36 @@ impl Default for PartitionProduceResponse {
 impl PartitionProduceResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let index = r.i32()?;
-        let error_code = r.i16()?;
-        let base_offset = r.i64()?;
-        let log_append_time_ms = r.i64()?;
-        let log_start_offset = if version >= 5 { r.i64()? } else { -1 };
-        let record_errors = if version >= 8 {
-            r.structs(flexible, 6, version, BatchIndexAndErrorMessage::decode)?
-        } else {
-            Vec::new()
+        let mut this = Self {
+            index: r.i32()?,
+            error_code: r.i16()?,
+            base_offset: r.i64()?,
+            log_append_time_ms: r.i64()?,
+            log_start_offset: if version >= 5 { r.i64()? } else { -1 },
+            record_errors: if version >= 8 {
+                r.structs(flexible, 6, version, BatchIndexAndErrorMessage::decode)?
+            } else {
+                Vec::new()
+            },
+            error_message: if version >= 8 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            current_leader: LeaderIdAndEpoch::default(),
         };
-        let error_message = if version >= 8 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
-        };
-        let mut current_leader = LeaderIdAndEpoch::default();
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 if version >= 10 => current_leader = LeaderIdAndEpoch::decode(r, version)?,
+                    0 if version >= 10 => {
+                        this.current_leader = LeaderIdAndEpoch::decode(r, version)?
+                    }
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            index,
-            error_code,
-            base_offset,
-            log_append_time_ms,
-            log_start_offset,
-            record_errors,
-            error_message,
-            current_leader,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -261,15 +256,14 @@ pub struct BatchIndexAndErrorMessage {
 impl BatchIndexAndErrorMessage {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 9;
-        let batch_index = r.i32()?;
-        let batch_index_error_message = r.opt_str(flexible, true)?;
+        let this = Self {
+            batch_index: r.i32()?,
+            batch_index_error_message: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            batch_index,
-            batch_index_error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -308,13 +302,12 @@ impl Default for LeaderIdAndEpoch {
 
 impl LeaderIdAndEpoch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -340,17 +333,14 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
-        let rack = r.opt_str(true, true)?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+            rack: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-            rack,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -29,19 +29,15 @@ impl Message for PushTelemetryRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let client_instance_id = r.uuid()?;
-        let subscription_id = r.i32()?;
-        let terminating = r.bool()?;
-        let compression_type = r.i8()?;
-        let metrics = r.bytes(true)?;
+        let this = Self {
+            client_instance_id: r.uuid()?,
+            subscription_id: r.i32()?,
+            terminating: r.bool()?,
+            compression_type: r.i8()?,
+            metrics: r.bytes(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            client_instance_id,
-            subscription_id,
-            terminating,
-            compression_type,
-            metrics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,10 +22,12 @@ impl Message for ReadShareGroupStateRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 18, version, ReadStateData::decode)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 18, version, ReadStateData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -48,13 +50,12 @@ pub struct ReadStateData {
 
 impl ReadStateData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 9, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 9, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -78,21 +79,19 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let mut ottla_wants_notes = false;
+        let mut this = Self {
+            partition: r.i32()?,
+            leader_epoch: r.i32()?,
+            ottla_wants_notes: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_wants_notes = r.bool()?,
+                10000 => this.ottla_wants_notes = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            leader_epoch,
-            ottla_wants_notes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,9 +20,11 @@ impl Message for ReadShareGroupStateResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let results = r.structs(true, 18, version, ReadStateResult::decode)?;
+        let this = Self {
+            results: r.structs(true, 18, version, ReadStateResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { results })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -44,13 +46,12 @@ pub struct ReadStateResult {
 
 impl ReadStateResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 21, version, PartitionResult::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 21, version, PartitionResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -82,29 +83,23 @@ pub struct PartitionResult {
 
 impl PartitionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let state_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let state_batches = r.structs(true, 20, version, StateBatch::decode)?;
-        let mut ottla_notes = Vec::new();
+        let mut this = Self {
+            partition: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            state_epoch: r.i32()?,
+            start_offset: r.i64()?,
+            state_batches: r.structs(true, 20, version, StateBatch::decode)?,
+            ottla_notes: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
+                10000 => this.ottla_notes = r.numbers(true, Reader::i64)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            error_code,
-            error_message,
-            state_epoch,
-            start_offset,
-            state_batches,
-            ottla_notes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -145,17 +140,14 @@ pub struct StateBatch {
 
 impl StateBatch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_state = r.i8()?;
-        let delivery_count = r.i16()?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            delivery_state: r.i8()?,
+            delivery_count: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            delivery_state,
-            delivery_count,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

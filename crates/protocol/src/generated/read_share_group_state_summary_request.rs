@@ -40,27 +40,23 @@ impl Message for ReadShareGroupStateSummaryRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 18, version, ReadStateSummaryData::decode)?;
-        let mut ottla_coordinators = Vec::new();
-        let mut ottla_leader = -1;
-        let mut ottla_metadata_offset = 0;
+        let mut this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 18, version, ReadStateSummaryData::decode)?,
+            ottla_coordinators: Vec::new(),
+            ottla_leader: -1,
+            ottla_metadata_offset: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_coordinators = r.numbers(true, Reader::i32)?,
-                10001 => ottla_leader = r.i32()?,
-                10002 => ottla_metadata_offset = r.i64()?,
+                10000 => this.ottla_coordinators = r.numbers(true, Reader::i32)?,
+                10001 => this.ottla_leader = r.i32()?,
+                10002 => this.ottla_metadata_offset = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            group_id,
-            topics,
-            ottla_coordinators,
-            ottla_leader,
-            ottla_metadata_offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -109,13 +105,12 @@ pub struct ReadStateSummaryData {
 
 impl ReadStateSummaryData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 9, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 9, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -139,21 +134,19 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let mut ottla_wants_notes = false;
+        let mut this = Self {
+            partition: r.i32()?,
+            leader_epoch: r.i32()?,
+            ottla_wants_notes: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_wants_notes = r.bool()?,
+                10000 => this.ottla_wants_notes = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            leader_epoch,
-            ottla_wants_notes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -24,25 +24,23 @@ impl Message for ReadShareGroupStateSummaryResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let results = r.structs(true, 18, version, ReadStateSummaryResult::decode)?;
-        let mut ottla_share_partitions = Vec::new();
-        let mut ottla_is_complete = false;
+        let mut this = Self {
+            results: r.structs(true, 18, version, ReadStateSummaryResult::decode)?,
+            ottla_share_partitions: Vec::new(),
+            ottla_is_complete: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 10000 => {
-                    ottla_share_partitions =
+                    this.ottla_share_partitions =
                         r.structs(true, 38, version, OttlaSharePartition::decode)?
                 }
-                10001 => ottla_is_complete = r.bool()?,
+                10001 => this.ottla_is_complete = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            results,
-            ottla_share_partitions,
-            ottla_is_complete,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -81,13 +79,12 @@ pub struct ReadStateSummaryResult {
 
 impl ReadStateSummaryResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 24, version, PartitionResult::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 24, version, PartitionResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -136,31 +133,24 @@ impl Default for PartitionResult {
 
 impl PartitionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let state_epoch = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let delivery_complete_count = if version == 1 { r.i32()? } else { -1 };
-        let mut ottla_notes = Vec::new();
+        let mut this = Self {
+            partition: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            state_epoch: r.i32()?,
+            leader_epoch: r.i32()?,
+            start_offset: r.i64()?,
+            delivery_complete_count: if version == 1 { r.i32()? } else { -1 },
+            ottla_notes: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
+                10000 => this.ottla_notes = r.numbers(true, Reader::i64)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            error_code,
-            error_message,
-            state_epoch,
-            leader_epoch,
-            start_offset,
-            delivery_complete_count,
-            ottla_notes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -208,21 +198,16 @@ pub struct OttlaSharePartition {
 
 impl OttlaSharePartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.str(true)?;
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
-        let state_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let written_epoch = r.i32()?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
+            state_epoch: r.i32()?,
+            start_offset: r.i64()?,
+            written_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            topic_id,
-            partition,
-            state_epoch,
-            start_offset,
-            written_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

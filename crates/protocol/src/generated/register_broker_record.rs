@@ -61,41 +61,32 @@ impl Message for RegisterBrokerRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let is_migrating_zk_broker = if version >= 2 { r.bool()? } else { false };
-        let incarnation_id = r.uuid()?;
-        let broker_epoch = r.i64()?;
-        let end_points = r.structs(true, 7, version, BrokerEndpoint::decode)?;
-        let features = r.structs(true, 6, version, BrokerFeature::decode)?;
-        let rack = r.opt_str(true, true)?;
-        let fenced = r.bool()?;
-        let in_controlled_shutdown = if version >= 1 { r.bool()? } else { false };
-        let mut log_dirs = Vec::new();
-        let mut cordoned_log_dirs = None;
-        let mut ottla_ends_in_doubt = false;
+        let mut this = Self {
+            broker_id: r.i32()?,
+            is_migrating_zk_broker: if version >= 2 { r.bool()? } else { false },
+            incarnation_id: r.uuid()?,
+            broker_epoch: r.i64()?,
+            end_points: r.structs(true, 7, version, BrokerEndpoint::decode)?,
+            features: r.structs(true, 6, version, BrokerFeature::decode)?,
+            rack: r.opt_str(true, true)?,
+            fenced: r.bool()?,
+            in_controlled_shutdown: if version >= 1 { r.bool()? } else { false },
+            log_dirs: Vec::new(),
+            cordoned_log_dirs: None,
+            ottla_ends_in_doubt: false,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 if version >= 3 => log_dirs = r.numbers(true, Reader::uuid)?,
-                1 if version == 4 => cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?,
-                10000 if version >= 3 => ottla_ends_in_doubt = r.bool()?,
+                0 if version >= 3 => this.log_dirs = r.numbers(true, Reader::uuid)?,
+                1 if version == 4 => {
+                    this.cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?
+                }
+                10000 if version >= 3 => this.ottla_ends_in_doubt = r.bool()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            broker_id,
-            is_migrating_zk_broker,
-            incarnation_id,
-            broker_epoch,
-            end_points,
-            features,
-            rack,
-            fenced,
-            in_controlled_shutdown,
-            log_dirs,
-            cordoned_log_dirs,
-            ottla_ends_in_doubt,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -183,17 +174,14 @@ pub struct BrokerEndpoint {
 
 impl BrokerEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
-        let security_protocol = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+            security_protocol: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            host,
-            port,
-            security_protocol,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -219,15 +207,13 @@ pub struct BrokerFeature {
 
 impl BrokerFeature {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            min_supported_version: r.i16()?,
+            max_supported_version: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            min_supported_version,
-            max_supported_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -28,19 +28,15 @@ impl Message for RegisterControllerRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let controller_id = r.i32()?;
-        let incarnation_id = r.uuid()?;
-        let zk_migration_ready = r.bool()?;
-        let end_points = r.structs(true, 7, version, ControllerEndpoint::decode)?;
-        let features = r.structs(true, 6, version, ControllerFeature::decode)?;
+        let this = Self {
+            controller_id: r.i32()?,
+            incarnation_id: r.uuid()?,
+            zk_migration_ready: r.bool()?,
+            end_points: r.structs(true, 7, version, ControllerEndpoint::decode)?,
+            features: r.structs(true, 6, version, ControllerFeature::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            controller_id,
-            incarnation_id,
-            zk_migration_ready,
-            end_points,
-            features,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -70,17 +66,14 @@ pub struct ControllerEndpoint {
 
 impl ControllerEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
-        let security_protocol = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+            security_protocol: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            host,
-            port,
-            security_protocol,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -106,15 +99,13 @@ pub struct ControllerFeature {
 
 impl ControllerFeature {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
+        let this = Self {
+            name: r.str(true)?,
+            min_supported_version: r.i16()?,
+            max_supported_version: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            min_supported_version,
-            max_supported_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,9 +20,9 @@ impl Message for RemoveAccessControlEntryRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let id = r.uuid()?;
+        let this = Self { id: r.uuid()? };
         r.skip_tags()?;
-        Ok(Self { id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

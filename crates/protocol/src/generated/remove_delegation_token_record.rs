@@ -18,9 +18,11 @@ impl Message for RemoveDelegationTokenRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let token_id = r.str(true)?;
+        let this = Self {
+            token_id: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { token_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

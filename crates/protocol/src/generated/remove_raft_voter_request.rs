@@ -34,15 +34,13 @@ impl Message for RemoveRaftVoterRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let cluster_id = r.opt_str(true, true)?;
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
+        let this = Self {
+            cluster_id: r.opt_str(true, true)?,
+            voter_id: r.i32()?,
+            voter_directory_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            cluster_id,
-            voter_id,
-            voter_directory_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

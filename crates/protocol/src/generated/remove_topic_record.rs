@@ -20,9 +20,11 @@ impl Message for RemoveTopicRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topic_id = r.uuid()?;
+        let this = Self {
+            topic_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

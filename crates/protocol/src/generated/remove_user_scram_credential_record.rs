@@ -20,10 +20,12 @@ impl Message for RemoveUserScramCredentialRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let name = r.str(true)?;
-        let mechanism = r.i8()?;
+        let this = Self {
+            name: r.str(true)?,
+            mechanism: r.i8()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, mechanism })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -36,19 +36,16 @@ impl Message for RequestHeader {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let request_api_key = r.i16()?;
-        let request_api_version = r.i16()?;
-        let correlation_id = r.i32()?;
-        let client_id = r.opt_str(false, true)?;
+        let this = Self {
+            request_api_key: r.i16()?,
+            request_api_version: r.i16()?,
+            correlation_id: r.i32()?,
+            client_id: r.opt_str(false, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            request_api_key,
-            request_api_version,
-            correlation_id,
-            client_id,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -19,11 +19,13 @@ impl Message for ResponseHeader {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let correlation_id = r.i32()?;
+        let this = Self {
+            correlation_id: r.i32()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { correlation_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

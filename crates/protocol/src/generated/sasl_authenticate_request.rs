@@ -28,11 +28,13 @@ impl Message for SaslAuthenticateRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let auth_bytes = r.bytes(flexible)?;
+        let this = Self {
+            auth_bytes: r.bytes(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self { auth_bytes })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -48,19 +48,16 @@ impl Message for SaslAuthenticateResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 2;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(flexible, true)?;
-        let auth_bytes = r.bytes(flexible)?;
-        let session_lifetime_ms = if version >= 1 { r.i64()? } else { 0 };
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(flexible, true)?,
+            auth_bytes: r.bytes(flexible)?,
+            session_lifetime_ms: if version >= 1 { r.i64()? } else { 0 },
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            error_code,
-            error_message,
-            auth_bytes,
-            session_lifetime_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -18,8 +18,9 @@ impl Message for SaslHandshakeRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let mechanism = r.str(false)?;
-        Ok(Self { mechanism })
+        Ok(Self {
+            mechanism: r.str(false)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,11 +20,9 @@ impl Message for SaslHandshakeResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let mechanisms = r.strs(false)?;
         Ok(Self {
-            error_code,
-            mechanisms,
+            error_code: r.i16()?,
+            mechanisms: r.strs(false)?,
         })
     }
 

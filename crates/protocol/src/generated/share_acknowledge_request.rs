@@ -43,27 +43,22 @@ impl Message for ShareAcknowledgeRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.opt_str(true, true)?;
-        let member_id = r.opt_str(true, true)?;
-        let share_session_epoch = r.i32()?;
-        let is_renew_ack = if version == 2 { r.bool()? } else { false };
-        let topics = r.structs(true, 18, version, AcknowledgeTopic::decode)?;
-        let mut ottla_action = 0;
+        let mut this = Self {
+            group_id: r.opt_str(true, true)?,
+            member_id: r.opt_str(true, true)?,
+            share_session_epoch: r.i32()?,
+            is_renew_ack: if version == 2 { r.bool()? } else { false },
+            topics: r.structs(true, 18, version, AcknowledgeTopic::decode)?,
+            ottla_action: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 if version == 2 => ottla_action = r.i8()?,
+                10000 if version == 2 => this.ottla_action = r.i8()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            group_id,
-            member_id,
-            share_session_epoch,
-            is_renew_ack,
-            topics,
-            ottla_action,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -118,13 +113,12 @@ pub struct AcknowledgeTopic {
 
 impl AcknowledgeTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 6, version, AcknowledgePartition::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 6, version, AcknowledgePartition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -151,13 +145,12 @@ pub struct AcknowledgePartition {
 
 impl AcknowledgePartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let acknowledgement_batches = r.structs(true, 18, version, AcknowledgementBatch::decode)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            acknowledgement_batches: r.structs(true, 18, version, AcknowledgementBatch::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            acknowledgement_batches,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -186,15 +179,13 @@ pub struct AcknowledgementBatch {
 
 impl AcknowledgementBatch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let acknowledge_types = r.numbers(true, Reader::i8)?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            acknowledge_types: r.numbers(true, Reader::i8)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            acknowledge_types,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -30,21 +30,16 @@ impl Message for ShareAcknowledgeResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let acquisition_lock_timeout_ms = if version == 2 { r.i32()? } else { 0 };
-        let responses = r.structs(true, 18, version, ShareAcknowledgeTopicResponse::decode)?;
-        let node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            acquisition_lock_timeout_ms: if version == 2 { r.i32()? } else { 0 },
+            responses: r.structs(true, 18, version, ShareAcknowledgeTopicResponse::decode)?,
+            node_endpoints: r.structs(true, 11, version, NodeEndpoint::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            acquisition_lock_timeout_ms,
-            responses,
-            node_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -83,13 +78,12 @@ pub struct ShareAcknowledgeTopicResponse {
 
 impl ShareAcknowledgeTopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 17, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 17, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -117,27 +111,23 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let current_leader = LeaderIdAndEpoch::decode(r, version)?;
-        let mut ottla_in_flight = Vec::new();
+        let mut this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            current_leader: LeaderIdAndEpoch::decode(r, version)?,
+            ottla_in_flight: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 10000 if version == 2 => {
-                    ottla_in_flight = r.structs(true, 37, version, OttlaInFlight::decode)?
+                    this.ottla_in_flight = r.structs(true, 37, version, OttlaInFlight::decode)?
                 }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-            error_message,
-            current_leader,
-            ottla_in_flight,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -172,13 +162,12 @@ pub struct LeaderIdAndEpoch {
 
 impl LeaderIdAndEpoch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -210,23 +199,17 @@ pub struct OttlaInFlight {
 
 impl OttlaInFlight {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_state = r.i8()?;
-        let delivery_count = r.i16()?;
-        let member_id = r.str(true)?;
-        let held_ms = r.i64()?;
-        let remaining_ms = r.i64()?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            delivery_state: r.i8()?,
+            delivery_count: r.i16()?,
+            member_id: r.str(true)?,
+            held_ms: r.i64()?,
+            remaining_ms: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            delivery_state,
-            delivery_count,
-            member_id,
-            held_ms,
-            remaining_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -257,17 +240,14 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
-        let rack = r.opt_str(true, true)?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+            rack: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-            rack,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -61,33 +61,22 @@ impl Message for ShareFetchRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.opt_str(true, true)?;
-        let member_id = r.opt_str(true, true)?;
-        let share_session_epoch = r.i32()?;
-        let max_wait_ms = r.i32()?;
-        let min_bytes = r.i32()?;
-        let max_bytes = r.i32()?;
-        let max_records = r.i32()?;
-        let batch_size = r.i32()?;
-        let share_acquire_mode = if version == 2 { r.i8()? } else { 0 };
-        let is_renew_ack = if version == 2 { r.bool()? } else { false };
-        let topics = r.structs(true, 18, version, FetchTopic::decode)?;
-        let forgotten_topics_data = r.structs(true, 18, version, ForgottenTopic::decode)?;
+        let this = Self {
+            group_id: r.opt_str(true, true)?,
+            member_id: r.opt_str(true, true)?,
+            share_session_epoch: r.i32()?,
+            max_wait_ms: r.i32()?,
+            min_bytes: r.i32()?,
+            max_bytes: r.i32()?,
+            max_records: r.i32()?,
+            batch_size: r.i32()?,
+            share_acquire_mode: if version == 2 { r.i8()? } else { 0 },
+            is_renew_ack: if version == 2 { r.bool()? } else { false },
+            topics: r.structs(true, 18, version, FetchTopic::decode)?,
+            forgotten_topics_data: r.structs(true, 18, version, ForgottenTopic::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            member_id,
-            share_session_epoch,
-            max_wait_ms,
-            min_bytes,
-            max_bytes,
-            max_records,
-            batch_size,
-            share_acquire_mode,
-            is_renew_ack,
-            topics,
-            forgotten_topics_data,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -134,13 +123,12 @@ pub struct FetchTopic {
 
 impl FetchTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 6, version, FetchPartition::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 6, version, FetchPartition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -162,13 +150,12 @@ pub struct FetchPartition {
 
 impl FetchPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let acknowledgement_batches = r.structs(true, 18, version, AcknowledgementBatch::decode)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            acknowledgement_batches: r.structs(true, 18, version, AcknowledgementBatch::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            acknowledgement_batches,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -197,15 +184,13 @@ pub struct AcknowledgementBatch {
 
 impl AcknowledgementBatch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let acknowledge_types = r.numbers(true, Reader::i8)?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            acknowledge_types: r.numbers(true, Reader::i8)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            acknowledge_types,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -228,13 +213,12 @@ pub struct ForgottenTopic {
 
 impl ForgottenTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -30,21 +30,16 @@ impl Message for ShareFetchResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let acquisition_lock_timeout_ms = r.i32()?;
-        let responses = r.structs(true, 18, version, ShareFetchableTopicResponse::decode)?;
-        let node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            acquisition_lock_timeout_ms: r.i32()?,
+            responses: r.structs(true, 18, version, ShareFetchableTopicResponse::decode)?,
+            node_endpoints: r.structs(true, 11, version, NodeEndpoint::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            acquisition_lock_timeout_ms,
-            responses,
-            node_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -81,13 +76,12 @@ pub struct ShareFetchableTopicResponse {
 
 impl ShareFetchableTopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 22, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 22, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -121,25 +115,18 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let acknowledge_error_code = r.i16()?;
-        let acknowledge_error_message = r.opt_str(true, true)?;
-        let current_leader = LeaderIdAndEpoch::decode(r, version)?;
-        let records = r.records(true, false)?;
-        let acquired_records = r.structs(true, 19, version, AcquiredRecords::decode)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            acknowledge_error_code: r.i16()?,
+            acknowledge_error_message: r.opt_str(true, true)?,
+            current_leader: LeaderIdAndEpoch::decode(r, version)?,
+            records: r.records(true, false)?,
+            acquired_records: r.structs(true, 19, version, AcquiredRecords::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            error_message,
-            acknowledge_error_code,
-            acknowledge_error_message,
-            current_leader,
-            records,
-            acquired_records,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -182,13 +169,12 @@ pub struct LeaderIdAndEpoch {
 
 impl LeaderIdAndEpoch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let this = Self {
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            leader_id,
-            leader_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -212,15 +198,13 @@ pub struct AcquiredRecords {
 
 impl AcquiredRecords {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_count = r.i16()?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            delivery_count: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            delivery_count,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -247,17 +231,14 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
-        let rack = r.opt_str(true, true)?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+            rack: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-            rack,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -26,17 +26,14 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let member_epoch = r.i32()?;
-        let previous_member_epoch = r.i32()?;
-        let state = r.i8()?;
-        let assigned_partitions = r.structs(true, 18, version, TopicPartitions::decode)?;
+        let this = Self {
+            member_epoch: r.i32()?,
+            previous_member_epoch: r.i32()?,
+            state: r.i8()?,
+            assigned_partitions: r.structs(true, 18, version, TopicPartitions::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            member_epoch,
-            previous_member_epoch,
-            state,
-            assigned_partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -66,13 +63,12 @@ pub struct TopicPartitions {
 
 impl TopicPartitions {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

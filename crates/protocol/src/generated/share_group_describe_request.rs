@@ -20,13 +20,12 @@ impl Message for ShareGroupDescribeRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_ids = r.strs(true)?;
-        let include_authorized_operations = r.bool()?;
+        let this = Self {
+            group_ids: r.strs(true)?,
+            include_authorized_operations: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_ids,
-            include_authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -22,13 +22,12 @@ impl Message for ShareGroupDescribeResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let groups = r.structs(true, 20, version, DescribedGroup::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            groups: r.structs(true, 20, version, DescribedGroup::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -81,27 +80,19 @@ impl Default for DescribedGroup {
 
 impl DescribedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let group_id = r.str(true)?;
-        let group_state = r.str(true)?;
-        let group_epoch = r.i32()?;
-        let assignment_epoch = r.i32()?;
-        let assignor_name = r.str(true)?;
-        let members = r.structs(true, 12, version, Member::decode)?;
-        let authorized_operations = r.i32()?;
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            group_id: r.str(true)?,
+            group_state: r.str(true)?,
+            group_epoch: r.i32()?,
+            assignment_epoch: r.i32()?,
+            assignor_name: r.str(true)?,
+            members: r.structs(true, 12, version, Member::decode)?,
+            authorized_operations: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            group_id,
-            group_state,
-            group_epoch,
-            assignment_epoch,
-            assignor_name,
-            members,
-            authorized_operations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -145,23 +136,17 @@ pub struct Member {
 
 impl Member {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let member_id = r.str(true)?;
-        let rack_id = r.opt_str(true, true)?;
-        let member_epoch = r.i32()?;
-        let client_id = r.str(true)?;
-        let client_host = r.str(true)?;
-        let subscribed_topic_names = r.strs(true)?;
-        let assignment = Assignment::decode(r, version)?;
+        let this = Self {
+            member_id: r.str(true)?,
+            rack_id: r.opt_str(true, true)?,
+            member_epoch: r.i32()?,
+            client_id: r.str(true)?,
+            client_host: r.str(true)?,
+            subscribed_topic_names: r.strs(true)?,
+            assignment: Assignment::decode(r, version)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            member_id,
-            rack_id,
-            member_epoch,
-            client_id,
-            client_host,
-            subscribed_topic_names,
-            assignment,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -190,9 +175,11 @@ pub struct Assignment {
 
 impl Assignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_partitions = r.structs(true, 19, version, TopicPartitions::decode)?;
+        let this = Self {
+            topic_partitions: r.structs(true, 19, version, TopicPartitions::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic_partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -220,15 +207,13 @@ pub struct TopicPartitions {
 
 impl TopicPartitions {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let topic_name = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            topic_name: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

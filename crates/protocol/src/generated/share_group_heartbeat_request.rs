@@ -26,19 +26,15 @@ impl Message for ShareGroupHeartbeatRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let member_id = r.str(true)?;
-        let member_epoch = r.i32()?;
-        let rack_id = r.opt_str(true, true)?;
-        let subscribed_topic_names = r.opt_strs(true, true)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            member_id: r.str(true)?,
+            member_epoch: r.i32()?,
+            rack_id: r.opt_str(true, true)?,
+            subscribed_topic_names: r.opt_strs(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            member_id,
-            member_epoch,
-            rack_id,
-            subscribed_topic_names,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -32,27 +32,21 @@ impl Message for ShareGroupHeartbeatResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let member_id = r.opt_str(true, true)?;
-        let member_epoch = r.i32()?;
-        let heartbeat_interval_ms = r.i32()?;
-        let assignment = if r.present()? {
-            Some(Assignment::decode(r, version)?)
-        } else {
-            None
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            member_id: r.opt_str(true, true)?,
+            member_epoch: r.i32()?,
+            heartbeat_interval_ms: r.i32()?,
+            assignment: if r.present()? {
+                Some(Assignment::decode(r, version)?)
+            } else {
+                None
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            member_id,
-            member_epoch,
-            heartbeat_interval_ms,
-            assignment,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -91,9 +85,11 @@ pub struct Assignment {
 
 impl Assignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_partitions = r.structs(true, 18, version, TopicPartitions::decode)?;
+        let this = Self {
+            topic_partitions: r.structs(true, 18, version, TopicPartitions::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic_partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -119,13 +115,12 @@ pub struct TopicPartitions {
 
 impl TopicPartitions {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -35,17 +35,14 @@ impl Message for ShareGroupMemberMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let rack_id = r.opt_str(true, true)?;
-        let client_id = r.str(true)?;
-        let client_host = r.str(true)?;
-        let subscribed_topic_names = r.strs(true)?;
+        let this = Self {
+            rack_id: r.opt_str(true, true)?,
+            client_id: r.str(true)?,
+            client_host: r.str(true)?,
+            subscribed_topic_names: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            rack_id,
-            client_id,
-            client_host,
-            subscribed_topic_names,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

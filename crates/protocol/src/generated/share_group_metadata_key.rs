@@ -18,8 +18,9 @@ impl Message for ShareGroupMetadataKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(false)?;
-        Ok(Self { group_id })
+        Ok(Self {
+            group_id: r.str(false)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,13 +20,12 @@ impl Message for ShareGroupMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let epoch = r.i32()?;
-        let metadata_hash = r.i64()?;
+        let this = Self {
+            epoch: r.i32()?,
+            metadata_hash: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            epoch,
-            metadata_hash,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

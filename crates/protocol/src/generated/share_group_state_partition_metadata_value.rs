@@ -26,23 +26,20 @@ impl Message for ShareGroupStatePartitionMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let initializing_topics = r.structs(true, 19, version, TopicPartitionsInfo::decode)?;
-        let initialized_topics = r.structs(true, 19, version, TopicPartitionsInfo::decode)?;
-        let deleting_topics = r.structs(true, 18, version, TopicInfo::decode)?;
-        let mut ottla_state_epoch = 0;
+        let mut this = Self {
+            initializing_topics: r.structs(true, 19, version, TopicPartitionsInfo::decode)?,
+            initialized_topics: r.structs(true, 19, version, TopicPartitionsInfo::decode)?,
+            deleting_topics: r.structs(true, 18, version, TopicInfo::decode)?,
+            ottla_state_epoch: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_state_epoch = r.i32()?,
+                10000 => this.ottla_state_epoch = r.i32()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            initializing_topics,
-            initialized_topics,
-            deleting_topics,
-            ottla_state_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -86,23 +83,20 @@ pub struct TopicPartitionsInfo {
 
 impl TopicPartitionsInfo {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let topic_name = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
-        let mut ottla_start_offsets = Vec::new();
+        let mut this = Self {
+            topic_id: r.uuid()?,
+            topic_name: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+            ottla_start_offsets: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_start_offsets = r.numbers(true, Reader::i64)?,
+                10000 => this.ottla_start_offsets = r.numbers(true, Reader::i64)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            topic_id,
-            topic_name,
-            partitions,
-            ottla_start_offsets,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -131,13 +125,12 @@ pub struct TopicInfo {
 
 impl TopicInfo {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let topic_name = r.str(true)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            topic_name: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            topic_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,9 +20,11 @@ impl Message for ShareGroupTargetAssignmentMemberValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let topic_partitions = r.structs(true, 18, version, TopicPartition::decode)?;
+        let this = Self {
+            topic_partitions: r.structs(true, 18, version, TopicPartition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic_partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -49,13 +51,12 @@ pub struct TopicPartition {
 
 impl TopicPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -20,19 +20,18 @@ impl Message for ShareGroupTargetAssignmentMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let assignment_epoch = r.i32()?;
-        let mut assignment_timestamp = 0;
+        let mut this = Self {
+            assignment_epoch: r.i32()?,
+            assignment_timestamp: 0,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => assignment_timestamp = r.i64()?,
+                0 => this.assignment_timestamp = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            assignment_epoch,
-            assignment_timestamp,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

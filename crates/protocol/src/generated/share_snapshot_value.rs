@@ -50,34 +50,26 @@ impl Message for ShareSnapshotValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let snapshot_epoch = r.i32()?;
-        let state_epoch = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let mut delivery_complete_count = -1;
-        let create_timestamp = r.i64()?;
-        let write_timestamp = r.i64()?;
-        let state_batches = r.structs(true, 20, version, StateBatch::decode)?;
-        let mut ottla_notes = Vec::new();
+        let mut this = Self {
+            snapshot_epoch: r.i32()?,
+            state_epoch: r.i32()?,
+            leader_epoch: r.i32()?,
+            start_offset: r.i64()?,
+            delivery_complete_count: -1,
+            create_timestamp: r.i64()?,
+            write_timestamp: r.i64()?,
+            state_batches: r.structs(true, 20, version, StateBatch::decode)?,
+            ottla_notes: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => delivery_complete_count = r.i32()?,
-                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
+                0 => this.delivery_complete_count = r.i32()?,
+                10000 => this.ottla_notes = r.numbers(true, Reader::i64)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            snapshot_epoch,
-            state_epoch,
-            leader_epoch,
-            start_offset,
-            delivery_complete_count,
-            create_timestamp,
-            write_timestamp,
-            state_batches,
-            ottla_notes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -121,17 +113,14 @@ pub struct StateBatch {
 
 impl StateBatch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_state = r.i8()?;
-        let delivery_count = r.i16()?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            delivery_state: r.i8()?,
+            delivery_count: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            delivery_state,
-            delivery_count,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -24,13 +24,10 @@ impl Message for ShareUpdateKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(false)?;
-        let topic_id = r.uuid()?;
-        let partition = r.i32()?;
         Ok(Self {
-            group_id,
-            topic_id,
-            partition,
+            group_id: r.str(false)?,
+            topic_id: r.uuid()?,
+            partition: r.i32()?,
         })
     }
 

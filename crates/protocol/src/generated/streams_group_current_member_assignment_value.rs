@@ -34,27 +34,19 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let member_epoch = r.i32()?;
-        let previous_member_epoch = r.i32()?;
-        let state = r.i8()?;
-        let active_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let standby_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let warmup_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let active_tasks_pending_revocation = r.structs(true, 3, version, TaskIds::decode)?;
-        let standby_tasks_pending_revocation = r.structs(true, 3, version, TaskIds::decode)?;
-        let warmup_tasks_pending_revocation = r.structs(true, 3, version, TaskIds::decode)?;
+        let this = Self {
+            member_epoch: r.i32()?,
+            previous_member_epoch: r.i32()?,
+            state: r.i8()?,
+            active_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            standby_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            warmup_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            active_tasks_pending_revocation: r.structs(true, 3, version, TaskIds::decode)?,
+            standby_tasks_pending_revocation: r.structs(true, 3, version, TaskIds::decode)?,
+            warmup_tasks_pending_revocation: r.structs(true, 3, version, TaskIds::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            member_epoch,
-            previous_member_epoch,
-            state,
-            active_tasks,
-            standby_tasks,
-            warmup_tasks,
-            active_tasks_pending_revocation,
-            standby_tasks_pending_revocation,
-            warmup_tasks_pending_revocation,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -101,21 +93,19 @@ pub struct TaskIds {
 
 impl TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
-        let mut assignment_epochs = None;
+        let mut this = Self {
+            subtopology_id: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+            assignment_epochs: None,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => assignment_epochs = r.opt_numbers(true, true, Reader::i32)?,
+                0 => this.assignment_epochs = r.opt_numbers(true, true, Reader::i32)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            subtopology_id,
-            partitions,
-            assignment_epochs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,15 +22,13 @@ impl Message for StreamsGroupDescribeRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_ids = r.strs(true)?;
-        let include_authorized_operations = r.bool()?;
-        let include_topology_description = if version == 1 { r.bool()? } else { false };
+        let this = Self {
+            group_ids: r.strs(true)?,
+            include_authorized_operations: r.bool()?,
+            include_topology_description: if version == 1 { r.bool()? } else { false },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_ids,
-            include_authorized_operations,
-            include_topology_description,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

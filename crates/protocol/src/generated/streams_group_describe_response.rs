@@ -20,13 +20,12 @@ impl Message for StreamsGroupDescribeResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let groups = r.structs(true, 20, version, DescribedGroup::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            groups: r.structs(true, 20, version, DescribedGroup::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -88,49 +87,38 @@ impl Default for DescribedGroup {
 
 impl DescribedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let group_id = r.str(true)?;
-        let group_state = r.str(true)?;
-        let group_epoch = r.i32()?;
-        let assignment_epoch = r.i32()?;
-        let topology = if r.present()? {
-            Some(Topology::decode(r, version)?)
-        } else {
-            None
-        };
-        let members = r.structs(true, 28, version, Member::decode)?;
-        let authorized_operations = r.i32()?;
-        let topology_description = if version == 1 {
-            if r.present()? {
-                Some(TopologyDescription::decode(r, version)?)
+        let this = Self {
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            group_id: r.str(true)?,
+            group_state: r.str(true)?,
+            group_epoch: r.i32()?,
+            assignment_epoch: r.i32()?,
+            topology: if r.present()? {
+                Some(Topology::decode(r, version)?)
             } else {
                 None
-            }
-        } else {
-            None
-        };
-        let topology_description_status = if version == 1 { r.i8()? } else { 0 };
-        let assignor_name = if version == 1 {
-            r.opt_str(true, true)?
-        } else {
-            None
+            },
+            members: r.structs(true, 28, version, Member::decode)?,
+            authorized_operations: r.i32()?,
+            topology_description: if version == 1 {
+                if r.present()? {
+                    Some(TopologyDescription::decode(r, version)?)
+                } else {
+                    None
+                }
+            } else {
+                None
+            },
+            topology_description_status: if version == 1 { r.i8()? } else { 0 },
+            assignor_name: if version == 1 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            error_code,
-            error_message,
-            group_id,
-            group_state,
-            group_epoch,
-            assignment_epoch,
-            topology,
-            members,
-            authorized_operations,
-            topology_description,
-            topology_description_status,
-            assignor_name,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -194,13 +182,12 @@ pub struct Topology {
 
 impl Topology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let epoch = r.i32()?;
-        let subtopologies = r.opt_structs(true, true, 6, version, Subtopology::decode)?;
+        let this = Self {
+            epoch: r.i32()?,
+            subtopologies: r.opt_structs(true, true, 6, version, Subtopology::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            epoch,
-            subtopologies,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -235,19 +222,15 @@ pub struct Subtopology {
 
 impl Subtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let source_topics = r.strs(true)?;
-        let repartition_sink_topics = r.strs(true)?;
-        let state_changelog_topics = r.structs(true, 9, version, TopicInfo::decode)?;
-        let repartition_source_topics = r.structs(true, 9, version, TopicInfo::decode)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            source_topics: r.strs(true)?,
+            repartition_sink_topics: r.strs(true)?,
+            state_changelog_topics: r.structs(true, 9, version, TopicInfo::decode)?,
+            repartition_source_topics: r.structs(true, 9, version, TopicInfo::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            source_topics,
-            repartition_sink_topics,
-            state_changelog_topics,
-            repartition_source_topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -290,17 +273,14 @@ pub struct TopicInfo {
 
 impl TopicInfo {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.i32()?;
-        let replication_factor = r.i16()?;
-        let topic_configs = r.structs(true, 3, version, KeyValue::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.i32()?,
+            replication_factor: r.i16()?,
+            topic_configs: r.structs(true, 3, version, KeyValue::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            partitions,
-            replication_factor,
-            topic_configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -324,10 +304,12 @@ pub struct KeyValue {
 
 impl KeyValue {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let key = r.str(true)?;
-        let value = r.str(true)?;
+        let this = Self {
+            key: r.str(true)?,
+            value: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { key, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -375,43 +357,29 @@ pub struct Member {
 
 impl Member {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let member_id = r.str(true)?;
-        let member_epoch = r.i32()?;
-        let instance_id = r.opt_str(true, true)?;
-        let rack_id = r.opt_str(true, true)?;
-        let client_id = r.str(true)?;
-        let client_host = r.str(true)?;
-        let topology_epoch = r.i32()?;
-        let process_id = r.str(true)?;
-        let user_endpoint = if r.present()? {
-            Some(Endpoint::decode(r, version)?)
-        } else {
-            None
+        let this = Self {
+            member_id: r.str(true)?,
+            member_epoch: r.i32()?,
+            instance_id: r.opt_str(true, true)?,
+            rack_id: r.opt_str(true, true)?,
+            client_id: r.str(true)?,
+            client_host: r.str(true)?,
+            topology_epoch: r.i32()?,
+            process_id: r.str(true)?,
+            user_endpoint: if r.present()? {
+                Some(Endpoint::decode(r, version)?)
+            } else {
+                None
+            },
+            client_tags: r.structs(true, 3, version, KeyValue::decode)?,
+            task_offsets: r.structs(true, 14, version, TaskOffset::decode)?,
+            task_end_offsets: r.structs(true, 14, version, TaskOffset::decode)?,
+            assignment: Assignment::decode(r, version)?,
+            target_assignment: Assignment::decode(r, version)?,
+            is_classic: r.bool()?,
         };
-        let client_tags = r.structs(true, 3, version, KeyValue::decode)?;
-        let task_offsets = r.structs(true, 14, version, TaskOffset::decode)?;
-        let task_end_offsets = r.structs(true, 14, version, TaskOffset::decode)?;
-        let assignment = Assignment::decode(r, version)?;
-        let target_assignment = Assignment::decode(r, version)?;
-        let is_classic = r.bool()?;
         r.skip_tags()?;
-        Ok(Self {
-            member_id,
-            member_epoch,
-            instance_id,
-            rack_id,
-            client_id,
-            client_host,
-            topology_epoch,
-            process_id,
-            user_endpoint,
-            client_tags,
-            task_offsets,
-            task_end_offsets,
-            assignment,
-            target_assignment,
-            is_classic,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -449,10 +417,12 @@ pub struct Endpoint {
 
 impl Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -476,15 +446,13 @@ pub struct TaskOffset {
 
 impl TaskOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            partition: r.i32()?,
+            offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            partition,
-            offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -509,15 +477,13 @@ pub struct Assignment {
 
 impl Assignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let active_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let standby_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let warmup_tasks = r.structs(true, 3, version, TaskIds::decode)?;
+        let this = Self {
+            active_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            standby_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            warmup_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            active_tasks,
-            standby_tasks,
-            warmup_tasks,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -540,13 +506,12 @@ pub struct TaskIds {
 
 impl TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -568,13 +533,12 @@ pub struct TopologyDescription {
 
 impl TopologyDescription {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopologies = r.structs(true, 3, version, TopologyDescriptionSubtopology::decode)?;
-        let global_stores = r.structs(true, 15, version, TopologyDescriptionGlobalStore::decode)?;
+        let this = Self {
+            subtopologies: r.structs(true, 3, version, TopologyDescriptionSubtopology::decode)?,
+            global_stores: r.structs(true, 15, version, TopologyDescriptionGlobalStore::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopologies,
-            global_stores,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -606,13 +570,12 @@ pub struct TopologyDescriptionSubtopology {
 
 impl TopologyDescriptionSubtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let nodes = r.structs(true, 7, version, TopologyDescriptionNode::decode)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            nodes: r.structs(true, 7, version, TopologyDescriptionNode::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            nodes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -646,21 +609,16 @@ pub struct TopologyDescriptionNode {
 
 impl TopologyDescriptionNode {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let node_type = r.i8()?;
-        let source_topics = r.strs(true)?;
-        let sink_topic = r.opt_str(true, true)?;
-        let stores = r.strs(true)?;
-        let successors = r.strs(true)?;
+        let this = Self {
+            name: r.str(true)?,
+            node_type: r.i8()?,
+            source_topics: r.strs(true)?,
+            sink_topic: r.opt_str(true, true)?,
+            stores: r.strs(true)?,
+            successors: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            node_type,
-            source_topics,
-            sink_topic,
-            stores,
-            successors,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -695,10 +653,12 @@ pub struct TopologyDescriptionGlobalStore {
 
 impl TopologyDescriptionGlobalStore {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let source = TopologyDescriptionNode::decode(r, version)?;
-        let processor = TopologyDescriptionNode::decode(r, version)?;
+        let this = Self {
+            source: TopologyDescriptionNode::decode(r, version)?,
+            processor: TopologyDescriptionNode::decode(r, version)?,
+        };
         r.skip_tags()?;
-        Ok(Self { source, processor })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -74,51 +74,35 @@ impl Message for StreamsGroupHeartbeatRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let member_id = r.str(true)?;
-        let member_epoch = r.i32()?;
-        let endpoint_information_epoch = r.i32()?;
-        let instance_id = r.opt_str(true, true)?;
-        let rack_id = r.opt_str(true, true)?;
-        let rebalance_timeout_ms = r.i32()?;
-        let topology = if r.present()? {
-            Some(Topology::decode(r, version)?)
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(true)?,
+            member_id: r.str(true)?,
+            member_epoch: r.i32()?,
+            endpoint_information_epoch: r.i32()?,
+            instance_id: r.opt_str(true, true)?,
+            rack_id: r.opt_str(true, true)?,
+            rebalance_timeout_ms: r.i32()?,
+            topology: if r.present()? {
+                Some(Topology::decode(r, version)?)
+            } else {
+                None
+            },
+            active_tasks: r.opt_structs(true, true, 3, version, TaskIds::decode)?,
+            standby_tasks: r.opt_structs(true, true, 3, version, TaskIds::decode)?,
+            warmup_tasks: r.opt_structs(true, true, 3, version, TaskIds::decode)?,
+            process_id: r.opt_str(true, true)?,
+            user_endpoint: if r.present()? {
+                Some(Endpoint::decode(r, version)?)
+            } else {
+                None
+            },
+            client_tags: r.opt_structs(true, true, 3, version, KeyValue::decode)?,
+            task_offsets: r.opt_structs(true, true, 14, version, TaskOffset::decode)?,
+            task_end_offsets: r.opt_structs(true, true, 14, version, TaskOffset::decode)?,
+            shutdown_application: r.bool()?,
         };
-        let active_tasks = r.opt_structs(true, true, 3, version, TaskIds::decode)?;
-        let standby_tasks = r.opt_structs(true, true, 3, version, TaskIds::decode)?;
-        let warmup_tasks = r.opt_structs(true, true, 3, version, TaskIds::decode)?;
-        let process_id = r.opt_str(true, true)?;
-        let user_endpoint = if r.present()? {
-            Some(Endpoint::decode(r, version)?)
-        } else {
-            None
-        };
-        let client_tags = r.opt_structs(true, true, 3, version, KeyValue::decode)?;
-        let task_offsets = r.opt_structs(true, true, 14, version, TaskOffset::decode)?;
-        let task_end_offsets = r.opt_structs(true, true, 14, version, TaskOffset::decode)?;
-        let shutdown_application = r.bool()?;
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            member_id,
-            member_epoch,
-            endpoint_information_epoch,
-            instance_id,
-            rack_id,
-            rebalance_timeout_ms,
-            topology,
-            active_tasks,
-            standby_tasks,
-            warmup_tasks,
-            process_id,
-            user_endpoint,
-            client_tags,
-            task_offsets,
-            task_end_offsets,
-            shutdown_application,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -227,13 +211,12 @@ pub struct Topology {
 
 impl Topology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let epoch = r.i32()?;
-        let subtopologies = r.structs(true, 8, version, Subtopology::decode)?;
+        let this = Self {
+            epoch: r.i32()?,
+            subtopologies: r.structs(true, 8, version, Subtopology::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            epoch,
-            subtopologies,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -265,23 +248,17 @@ pub struct Subtopology {
 
 impl Subtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let source_topics = r.strs(true)?;
-        let source_topic_regex = r.strs(true)?;
-        let state_changelog_topics = r.structs(true, 9, version, TopicInfo::decode)?;
-        let repartition_sink_topics = r.strs(true)?;
-        let repartition_source_topics = r.structs(true, 9, version, TopicInfo::decode)?;
-        let copartition_groups = r.structs(true, 4, version, CopartitionGroup::decode)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            source_topics: r.strs(true)?,
+            source_topic_regex: r.strs(true)?,
+            state_changelog_topics: r.structs(true, 9, version, TopicInfo::decode)?,
+            repartition_sink_topics: r.strs(true)?,
+            repartition_source_topics: r.structs(true, 9, version, TopicInfo::decode)?,
+            copartition_groups: r.structs(true, 4, version, CopartitionGroup::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            source_topics,
-            source_topic_regex,
-            state_changelog_topics,
-            repartition_sink_topics,
-            repartition_source_topics,
-            copartition_groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -335,17 +312,14 @@ pub struct TopicInfo {
 
 impl TopicInfo {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.i32()?;
-        let replication_factor = r.i16()?;
-        let topic_configs = r.structs(true, 3, version, KeyValue::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.i32()?,
+            replication_factor: r.i16()?,
+            topic_configs: r.structs(true, 3, version, KeyValue::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            partitions,
-            replication_factor,
-            topic_configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -369,10 +343,12 @@ pub struct KeyValue {
 
 impl KeyValue {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let key = r.str(true)?;
-        let value = r.str(true)?;
+        let this = Self {
+            key: r.str(true)?,
+            value: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { key, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -396,15 +372,13 @@ pub struct CopartitionGroup {
 
 impl CopartitionGroup {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let source_topics = r.numbers(true, Reader::i16)?;
-        let source_topic_regex = r.numbers(true, Reader::i16)?;
-        let repartition_source_topics = r.numbers(true, Reader::i16)?;
+        let this = Self {
+            source_topics: r.numbers(true, Reader::i16)?,
+            source_topic_regex: r.numbers(true, Reader::i16)?,
+            repartition_source_topics: r.numbers(true, Reader::i16)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            source_topics,
-            source_topic_regex,
-            repartition_source_topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -427,13 +401,12 @@ pub struct TaskIds {
 
 impl TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -455,10 +428,12 @@ pub struct Endpoint {
 
 impl Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -482,15 +457,13 @@ pub struct TaskOffset {
 
 impl TaskOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            partition: r.i32()?,
+            offset: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            partition,
-            offset,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

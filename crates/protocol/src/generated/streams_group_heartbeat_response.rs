@@ -71,42 +71,32 @@ impl Message for StreamsGroupHeartbeatResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let member_id = r.str(true)?;
-        let member_epoch = r.i32()?;
-        let heartbeat_interval_ms = r.i32()?;
-        let acceptable_recovery_lag_legacy = if version == 0 { r.i32()? } else { 0 };
-        let task_offset_interval_ms = r.i32()?;
-        let acceptable_recovery_lag = if version == 1 { r.i64()? } else { -1 };
-        let status = r.opt_structs(true, true, 3, version, Status::decode)?;
-        let active_tasks = r.opt_structs(true, true, 3, version, TaskIds::decode)?;
-        let standby_tasks = r.opt_structs(true, true, 3, version, TaskIds::decode)?;
-        let warmup_tasks = r.opt_structs(true, true, 3, version, TaskIds::decode)?;
-        let topology_description_required = if version == 1 { r.bool()? } else { false };
-        let endpoint_information_epoch = r.i32()?;
-        let partitions_by_user_endpoint =
-            r.opt_structs(true, true, 7, version, EndpointToPartitions::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            member_id: r.str(true)?,
+            member_epoch: r.i32()?,
+            heartbeat_interval_ms: r.i32()?,
+            acceptable_recovery_lag_legacy: if version == 0 { r.i32()? } else { 0 },
+            task_offset_interval_ms: r.i32()?,
+            acceptable_recovery_lag: if version == 1 { r.i64()? } else { -1 },
+            status: r.opt_structs(true, true, 3, version, Status::decode)?,
+            active_tasks: r.opt_structs(true, true, 3, version, TaskIds::decode)?,
+            standby_tasks: r.opt_structs(true, true, 3, version, TaskIds::decode)?,
+            warmup_tasks: r.opt_structs(true, true, 3, version, TaskIds::decode)?,
+            topology_description_required: if version == 1 { r.bool()? } else { false },
+            endpoint_information_epoch: r.i32()?,
+            partitions_by_user_endpoint: r.opt_structs(
+                true,
+                true,
+                7,
+                version,
+                EndpointToPartitions::decode,
+            )?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            member_id,
-            member_epoch,
-            heartbeat_interval_ms,
-            acceptable_recovery_lag_legacy,
-            task_offset_interval_ms,
-            acceptable_recovery_lag,
-            status,
-            active_tasks,
-            standby_tasks,
-            warmup_tasks,
-            topology_description_required,
-            endpoint_information_epoch,
-            partitions_by_user_endpoint,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -203,13 +193,12 @@ pub struct Status {
 
 impl Status {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let status_code = r.i8()?;
-        let status_detail = r.str(true)?;
+        let this = Self {
+            status_code: r.i8()?,
+            status_detail: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            status_code,
-            status_detail,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -231,13 +220,12 @@ pub struct TaskIds {
 
 impl TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -261,15 +249,13 @@ pub struct EndpointToPartitions {
 
 impl EndpointToPartitions {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let user_endpoint = Endpoint::decode(r, version)?;
-        let active_partitions = r.structs(true, 3, version, TopicPartition::decode)?;
-        let standby_partitions = r.structs(true, 3, version, TopicPartition::decode)?;
+        let this = Self {
+            user_endpoint: Endpoint::decode(r, version)?,
+            active_partitions: r.structs(true, 3, version, TopicPartition::decode)?,
+            standby_partitions: r.structs(true, 3, version, TopicPartition::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            user_endpoint,
-            active_partitions,
-            standby_partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -302,10 +288,12 @@ pub struct Endpoint {
 
 impl Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -327,10 +315,12 @@ pub struct TopicPartition {
 
 impl TopicPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let topic = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            topic: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self { topic, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

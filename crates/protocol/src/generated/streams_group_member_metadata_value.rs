@@ -50,31 +50,23 @@ impl Message for StreamsGroupMemberMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let instance_id = r.opt_str(true, true)?;
-        let rack_id = r.opt_str(true, true)?;
-        let client_id = r.str(true)?;
-        let client_host = r.str(true)?;
-        let rebalance_timeout_ms = r.i32()?;
-        let topology_epoch = r.i32()?;
-        let process_id = r.str(true)?;
-        let user_endpoint = if r.present()? {
-            Some(Endpoint::decode(r, version)?)
-        } else {
-            None
+        let this = Self {
+            instance_id: r.opt_str(true, true)?,
+            rack_id: r.opt_str(true, true)?,
+            client_id: r.str(true)?,
+            client_host: r.str(true)?,
+            rebalance_timeout_ms: r.i32()?,
+            topology_epoch: r.i32()?,
+            process_id: r.str(true)?,
+            user_endpoint: if r.present()? {
+                Some(Endpoint::decode(r, version)?)
+            } else {
+                None
+            },
+            client_tags: r.structs(true, 3, version, KeyValue::decode)?,
         };
-        let client_tags = r.structs(true, 3, version, KeyValue::decode)?;
         r.skip_tags()?;
-        Ok(Self {
-            instance_id,
-            rack_id,
-            client_id,
-            client_host,
-            rebalance_timeout_ms,
-            topology_epoch,
-            process_id,
-            user_endpoint,
-            client_tags,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -129,10 +121,12 @@ pub struct Endpoint {
 
 impl Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -154,10 +148,12 @@ pub struct KeyValue {
 
 impl KeyValue {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let key = r.str(true)?;
-        let value = r.str(true)?;
+        let this = Self {
+            key: r.str(true)?,
+            value: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { key, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -41,33 +41,28 @@ impl Message for StreamsGroupMetadataValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let epoch = r.i32()?;
-        let metadata_hash = r.i64()?;
-        let mut validated_topology_epoch = -1;
-        let mut last_assignment_configs = None;
-        let mut stored_description_topology_epoch = -1;
-        let mut failed_description_topology_epoch = -1;
+        let mut this = Self {
+            epoch: r.i32()?,
+            metadata_hash: r.i64()?,
+            validated_topology_epoch: -1,
+            last_assignment_configs: None,
+            stored_description_topology_epoch: -1,
+            failed_description_topology_epoch: -1,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => validated_topology_epoch = r.i32()?,
+                0 => this.validated_topology_epoch = r.i32()?,
                 1 => {
-                    last_assignment_configs =
+                    this.last_assignment_configs =
                         r.opt_structs(true, true, 3, version, LastAssignmentConfig::decode)?
                 }
-                2 => stored_description_topology_epoch = r.i32()?,
-                3 => failed_description_topology_epoch = r.i32()?,
+                2 => this.stored_description_topology_epoch = r.i32()?,
+                3 => this.failed_description_topology_epoch = r.i32()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            epoch,
-            metadata_hash,
-            validated_topology_epoch,
-            last_assignment_configs,
-            stored_description_topology_epoch,
-            failed_description_topology_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -126,10 +121,12 @@ pub struct LastAssignmentConfig {
 
 impl LastAssignmentConfig {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let key = r.str(true)?;
-        let value = r.str(true)?;
+        let this = Self {
+            key: r.str(true)?,
+            value: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { key, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

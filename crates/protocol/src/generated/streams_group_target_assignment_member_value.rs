@@ -22,15 +22,13 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let active_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let standby_tasks = r.structs(true, 3, version, TaskIds::decode)?;
-        let warmup_tasks = r.structs(true, 3, version, TaskIds::decode)?;
+        let this = Self {
+            active_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            standby_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+            warmup_tasks: r.structs(true, 3, version, TaskIds::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            active_tasks,
-            standby_tasks,
-            warmup_tasks,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -54,13 +52,12 @@ pub struct TaskIds {
 
 impl TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let partitions = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            partitions: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

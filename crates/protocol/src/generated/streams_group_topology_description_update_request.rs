@@ -24,17 +24,14 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let member_id = r.str(true)?;
-        let topology_epoch = r.i32()?;
-        let topology_description = TopologyDescription::decode(r, version)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            member_id: r.str(true)?,
+            topology_epoch: r.i32()?,
+            topology_description: TopologyDescription::decode(r, version)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            group_id,
-            member_id,
-            topology_epoch,
-            topology_description,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -67,13 +64,12 @@ pub struct TopologyDescription {
 
 impl TopologyDescription {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopologies = r.structs(true, 3, version, TopologyDescriptionSubtopology::decode)?;
-        let global_stores = r.structs(true, 15, version, TopologyDescriptionGlobalStore::decode)?;
+        let this = Self {
+            subtopologies: r.structs(true, 3, version, TopologyDescriptionSubtopology::decode)?,
+            global_stores: r.structs(true, 15, version, TopologyDescriptionGlobalStore::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopologies,
-            global_stores,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -105,13 +101,12 @@ pub struct TopologyDescriptionSubtopology {
 
 impl TopologyDescriptionSubtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let nodes = r.structs(true, 7, version, TopologyDescriptionNode::decode)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            nodes: r.structs(true, 7, version, TopologyDescriptionNode::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            nodes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -145,21 +140,16 @@ pub struct TopologyDescriptionNode {
 
 impl TopologyDescriptionNode {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let node_type = r.i8()?;
-        let source_topics = r.strs(true)?;
-        let sink_topic = r.opt_str(true, true)?;
-        let stores = r.strs(true)?;
-        let successors = r.strs(true)?;
+        let this = Self {
+            name: r.str(true)?,
+            node_type: r.i8()?,
+            source_topics: r.strs(true)?,
+            sink_topic: r.opt_str(true, true)?,
+            stores: r.strs(true)?,
+            successors: r.strs(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            node_type,
-            source_topics,
-            sink_topic,
-            stores,
-            successors,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -194,10 +184,12 @@ pub struct TopologyDescriptionGlobalStore {
 
 impl TopologyDescriptionGlobalStore {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let source = TopologyDescriptionNode::decode(r, version)?;
-        let processor = TopologyDescriptionNode::decode(r, version)?;
+        let this = Self {
+            source: TopologyDescriptionNode::decode(r, version)?,
+            processor: TopologyDescriptionNode::decode(r, version)?,
+        };
         r.skip_tags()?;
-        Ok(Self { source, processor })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,13 +20,12 @@ impl Message for StreamsGroupTopologyValue {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let epoch = r.i32()?;
-        let subtopologies = r.structs(true, 8, version, Subtopology::decode)?;
+        let this = Self {
+            epoch: r.i32()?,
+            subtopologies: r.structs(true, 8, version, Subtopology::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            epoch,
-            subtopologies,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -59,23 +58,17 @@ pub struct Subtopology {
 
 impl Subtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.str(true)?;
-        let source_topics = r.strs(true)?;
-        let source_topic_regex = r.strs(true)?;
-        let state_changelog_topics = r.structs(true, 9, version, TopicInfo::decode)?;
-        let repartition_sink_topics = r.strs(true)?;
-        let repartition_source_topics = r.structs(true, 9, version, TopicInfo::decode)?;
-        let copartition_groups = r.structs(true, 4, version, CopartitionGroup::decode)?;
+        let this = Self {
+            subtopology_id: r.str(true)?,
+            source_topics: r.strs(true)?,
+            source_topic_regex: r.strs(true)?,
+            state_changelog_topics: r.structs(true, 9, version, TopicInfo::decode)?,
+            repartition_sink_topics: r.strs(true)?,
+            repartition_source_topics: r.structs(true, 9, version, TopicInfo::decode)?,
+            copartition_groups: r.structs(true, 4, version, CopartitionGroup::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            subtopology_id,
-            source_topics,
-            source_topic_regex,
-            state_changelog_topics,
-            repartition_sink_topics,
-            repartition_source_topics,
-            copartition_groups,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -129,17 +122,14 @@ pub struct TopicInfo {
 
 impl TopicInfo {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.i32()?;
-        let replication_factor = r.i16()?;
-        let topic_configs = r.structs(true, 3, version, TopicConfig::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.i32()?,
+            replication_factor: r.i16()?,
+            topic_configs: r.structs(true, 3, version, TopicConfig::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            partitions,
-            replication_factor,
-            topic_configs,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -163,10 +153,12 @@ pub struct TopicConfig {
 
 impl TopicConfig {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let key = r.str(true)?;
-        let value = r.str(true)?;
+        let this = Self {
+            key: r.str(true)?,
+            value: r.str(true)?,
+        };
         r.skip_tags()?;
-        Ok(Self { key, value })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -190,15 +182,13 @@ pub struct CopartitionGroup {
 
 impl CopartitionGroup {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let source_topics = r.numbers(true, Reader::i16)?;
-        let source_topic_regex = r.numbers(true, Reader::i16)?;
-        let repartition_source_topics = r.numbers(true, Reader::i16)?;
+        let this = Self {
+            source_topics: r.numbers(true, Reader::i16)?,
+            source_topic_regex: r.numbers(true, Reader::i16)?,
+            repartition_source_topics: r.numbers(true, Reader::i16)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            source_topics,
-            source_topic_regex,
-            repartition_source_topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -33,37 +33,31 @@ impl Message for SyncGroupRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 4;
-        let group_id = r.str(flexible)?;
-        let generation_id = r.i32()?;
-        let member_id = r.str(flexible)?;
-        let group_instance_id = if version >= 3 {
-            r.opt_str(flexible, true)?
-        } else {
-            None
+        let this = Self {
+            group_id: r.str(flexible)?,
+            generation_id: r.i32()?,
+            member_id: r.str(flexible)?,
+            group_instance_id: if version >= 3 {
+                r.opt_str(flexible, true)?
+            } else {
+                None
+            },
+            protocol_type: if version == 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            protocol_name: if version == 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            assignments: r.structs(flexible, 3, version, SyncGroupRequestAssignment::decode)?,
         };
-        let protocol_type = if version == 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
-        };
-        let protocol_name = if version == 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
-        };
-        let assignments = r.structs(flexible, 3, version, SyncGroupRequestAssignment::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            group_id,
-            generation_id,
-            member_id,
-            group_instance_id,
-            protocol_type,
-            protocol_name,
-            assignments,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -126,15 +120,14 @@ pub struct SyncGroupRequestAssignment {
 impl SyncGroupRequestAssignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
-        let member_id = r.str(flexible)?;
-        let assignment = r.bytes(flexible)?;
+        let this = Self {
+            member_id: r.str(flexible)?,
+            assignment: r.bytes(flexible)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            member_id,
-            assignment,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -29,29 +29,25 @@ impl Message for SyncGroupResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let protocol_type = if version == 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
+        let this = Self {
+            throttle_time_ms: if version >= 1 { r.i32()? } else { 0 },
+            error_code: r.i16()?,
+            protocol_type: if version == 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            protocol_name: if version == 5 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            assignment: r.bytes(flexible)?,
         };
-        let protocol_name = if version == 5 {
-            r.opt_str(true, true)?
-        } else {
-            None
-        };
-        let assignment = r.bytes(flexible)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            protocol_type,
-            protocol_name,
-            assignment,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

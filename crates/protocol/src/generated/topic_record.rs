@@ -22,10 +22,12 @@ impl Message for TopicRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let name = r.str(true)?;
-        let topic_id = r.uuid()?;
+        let this = Self {
+            name: r.str(true)?,
+            topic_id: r.uuid()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, topic_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

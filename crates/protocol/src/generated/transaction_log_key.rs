@@ -18,8 +18,9 @@ impl Message for TransactionLogKey {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let transactional_id = r.str(false)?;
-        Ok(Self { transactional_id })
+        Ok(Self {
+            transactional_id: r.str(false)?,
+        })
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -57,43 +57,38 @@ impl Message for TransactionLogValue {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version == 1;
-        let producer_id = r.i64()?;
-        let mut previous_producer_id = -1;
-        let mut next_producer_id = -1;
-        let producer_epoch = r.i16()?;
-        let mut next_producer_epoch = -1;
-        let transaction_timeout_ms = r.i32()?;
-        let transaction_status = r.i8()?;
-        let transaction_partitions =
-            r.opt_structs(flexible, true, 3, version, PartitionsSchema::decode)?;
-        let transaction_last_update_timestamp_ms = r.i64()?;
-        let transaction_start_timestamp_ms = r.i64()?;
-        let mut client_transaction_version = 0;
+        let mut this = Self {
+            producer_id: r.i64()?,
+            previous_producer_id: -1,
+            next_producer_id: -1,
+            producer_epoch: r.i16()?,
+            next_producer_epoch: -1,
+            transaction_timeout_ms: r.i32()?,
+            transaction_status: r.i8()?,
+            transaction_partitions: r.opt_structs(
+                flexible,
+                true,
+                3,
+                version,
+                PartitionsSchema::decode,
+            )?,
+            transaction_last_update_timestamp_ms: r.i64()?,
+            transaction_start_timestamp_ms: r.i64()?,
+            client_transaction_version: 0,
+        };
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
-                    0 => previous_producer_id = r.i64()?,
-                    1 => next_producer_id = r.i64()?,
-                    2 => client_transaction_version = r.i16()?,
-                    3 => next_producer_epoch = r.i16()?,
+                    0 => this.previous_producer_id = r.i64()?,
+                    1 => this.next_producer_id = r.i64()?,
+                    2 => this.client_transaction_version = r.i16()?,
+                    3 => this.next_producer_epoch = r.i16()?,
                     _ => r.skip_tag(),
                 }
             }
         }
-        Ok(Self {
-            producer_id,
-            previous_producer_id,
-            next_producer_id,
-            producer_epoch,
-            next_producer_epoch,
-            transaction_timeout_ms,
-            transaction_status,
-            transaction_partitions,
-            transaction_last_update_timestamp_ms,
-            transaction_start_timestamp_ms,
-            client_transaction_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -185,15 +180,14 @@ pub struct PartitionsSchema {
 impl PartitionsSchema {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version == 1;
-        let topic = r.str(flexible)?;
-        let partition_ids = r.numbers(flexible, Reader::i32)?;
+        let this = Self {
+            topic: r.str(flexible)?,
+            partition_ids: r.numbers(flexible, Reader::i32)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            topic,
-            partition_ids,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

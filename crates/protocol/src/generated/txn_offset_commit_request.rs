@@ -50,35 +50,28 @@ impl Message for TxnOffsetCommitRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let transactional_id = r.str(flexible)?;
-        let group_id = r.str(flexible)?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let generation_id_or_member_epoch = if version >= 3 { r.i32()? } else { -1 };
-        let member_id = if version >= 3 {
-            r.str(true)?
-        } else {
-            Str::new()
+        let this = Self {
+            transactional_id: r.str(flexible)?,
+            group_id: r.str(flexible)?,
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            generation_id_or_member_epoch: if version >= 3 { r.i32()? } else { -1 },
+            member_id: if version >= 3 {
+                r.str(true)?
+            } else {
+                Str::new()
+            },
+            group_instance_id: if version >= 3 {
+                r.opt_str(true, true)?
+            } else {
+                None
+            },
+            topics: r.structs(flexible, 3, version, TxnOffsetCommitRequestTopic::decode)?,
         };
-        let group_instance_id = if version >= 3 {
-            r.opt_str(true, true)?
-        } else {
-            None
-        };
-        let topics = r.structs(flexible, 3, version, TxnOffsetCommitRequestTopic::decode)?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            transactional_id,
-            group_id,
-            producer_id,
-            producer_epoch,
-            generation_id_or_member_epoch,
-            member_id,
-            group_instance_id,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -148,26 +141,24 @@ pub struct TxnOffsetCommitRequestTopic {
 impl TxnOffsetCommitRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let name = if version <= 5 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 5 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 6 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(
+                flexible,
+                14,
+                version,
+                TxnOffsetCommitRequestPartition::decode,
+            )?,
         };
-        let topic_id = if version == 6 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(
-            flexible,
-            14,
-            version,
-            TxnOffsetCommitRequestPartition::decode,
-        )?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -218,19 +209,16 @@ impl Default for TxnOffsetCommitRequestPartition {
 impl TxnOffsetCommitRequestPartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = if version >= 2 { r.i32()? } else { -1 };
-        let committed_metadata = r.opt_str(flexible, true)?;
+        let this = Self {
+            partition_index: r.i32()?,
+            committed_offset: r.i64()?,
+            committed_leader_epoch: if version >= 2 { r.i32()? } else { -1 },
+            committed_metadata: r.opt_str(flexible, true)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            committed_offset,
-            committed_leader_epoch,
-            committed_metadata,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

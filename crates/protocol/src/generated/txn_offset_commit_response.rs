@@ -23,15 +23,14 @@ impl Message for TxnOffsetCommitResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
         let flexible = version >= 3;
-        let throttle_time_ms = r.i32()?;
-        let topics = r.structs(flexible, 3, version, TxnOffsetCommitResponseTopic::decode)?;
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            topics: r.structs(flexible, 3, version, TxnOffsetCommitResponseTopic::decode)?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            throttle_time_ms,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -65,26 +64,24 @@ pub struct TxnOffsetCommitResponseTopic {
 impl TxnOffsetCommitResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let name = if version <= 5 {
-            r.str(flexible)?
-        } else {
-            Str::new()
+        let this = Self {
+            name: if version <= 5 {
+                r.str(flexible)?
+            } else {
+                Str::new()
+            },
+            topic_id: if version == 6 { r.uuid()? } else { Uuid::ZERO },
+            partitions: r.structs(
+                flexible,
+                6,
+                version,
+                TxnOffsetCommitResponsePartition::decode,
+            )?,
         };
-        let topic_id = if version == 6 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.structs(
-            flexible,
-            6,
-            version,
-            TxnOffsetCommitResponsePartition::decode,
-        )?;
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            name,
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -120,15 +117,14 @@ pub struct TxnOffsetCommitResponsePartition {
 impl TxnOffsetCommitResponsePartition {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+        };
         if flexible {
             r.skip_tags()?;
         }
-        Ok(Self {
-            partition_index,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

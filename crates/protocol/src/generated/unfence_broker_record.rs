@@ -20,10 +20,12 @@ impl Message for UnfenceBrokerRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let id = r.i32()?;
-        let epoch = r.i64()?;
+        let this = Self {
+            id: r.i32()?,
+            epoch: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self { id, epoch })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -20,13 +20,12 @@ impl Message for UnregisterBrokerRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
+        let this = Self {
+            broker_id: r.i32()?,
+            broker_epoch: r.i64()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            broker_id,
-            broker_epoch,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

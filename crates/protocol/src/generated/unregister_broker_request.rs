@@ -18,9 +18,11 @@ impl Message for UnregisterBrokerRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let broker_id = r.i32()?;
+        let this = Self {
+            broker_id: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { broker_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

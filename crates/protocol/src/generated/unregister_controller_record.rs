@@ -18,9 +18,11 @@ impl Message for UnregisterControllerRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let controller_id = r.i32()?;
+        let this = Self {
+            controller_id: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self { controller_id })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

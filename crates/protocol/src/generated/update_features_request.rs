@@ -32,15 +32,13 @@ impl Message for UpdateFeaturesRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let timeout_ms = r.i32()?;
-        let feature_updates = r.structs(true, 5, version, FeatureUpdateKey::decode)?;
-        let validate_only = if version >= 1 { r.bool()? } else { false };
+        let this = Self {
+            timeout_ms: r.i32()?,
+            feature_updates: r.structs(true, 5, version, FeatureUpdateKey::decode)?,
+            validate_only: if version >= 1 { r.bool()? } else { false },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            timeout_ms,
-            feature_updates,
-            validate_only,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -91,17 +89,14 @@ impl Default for FeatureUpdateKey {
 
 impl FeatureUpdateKey {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let feature = r.str(true)?;
-        let max_version_level = r.i16()?;
-        let allow_downgrade = if version == 0 { r.bool()? } else { false };
-        let upgrade_type = if version >= 1 { r.i8()? } else { 1 };
+        let this = Self {
+            feature: r.str(true)?,
+            max_version_level: r.i16()?,
+            allow_downgrade: if version == 0 { r.bool()? } else { false },
+            upgrade_type: if version >= 1 { r.i8()? } else { 1 },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            feature,
-            max_version_level,
-            allow_downgrade,
-            upgrade_type,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

@@ -35,21 +35,18 @@ impl Message for UpdateFeaturesResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
-        let results = if version <= 1 {
-            r.structs(true, 5, version, UpdatableFeatureResult::decode)?
-        } else {
-            Vec::new()
+        let this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+            results: if version <= 1 {
+                r.structs(true, 5, version, UpdatableFeatureResult::decode)?
+            } else {
+                Vec::new()
+            },
         };
         r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            results,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -93,15 +90,13 @@ impl Default for UpdatableFeatureResult {
 
 impl UpdatableFeatureResult {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let feature = r.str(true)?;
-        let error_code = r.i16()?;
-        let error_message = r.opt_str(true, true)?;
+        let this = Self {
+            feature: r.str(true)?,
+            error_code: r.i16()?,
+            error_message: r.opt_str(true, true)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            feature,
-            error_code,
-            error_message,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -43,21 +43,16 @@ impl Message for UpdateRaftVoterRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let cluster_id = r.opt_str(true, true)?;
-        let current_leader_epoch = r.i32()?;
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
-        let listeners = r.structs(true, 5, version, Listener::decode)?;
-        let kraft_version_feature = KRaftVersionFeature::decode(r, version)?;
+        let this = Self {
+            cluster_id: r.opt_str(true, true)?,
+            current_leader_epoch: r.i32()?,
+            voter_id: r.i32()?,
+            voter_directory_id: r.uuid()?,
+            listeners: r.structs(true, 5, version, Listener::decode)?,
+            kraft_version_feature: KRaftVersionFeature::decode(r, version)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            cluster_id,
-            current_leader_epoch,
-            voter_id,
-            voter_directory_id,
-            listeners,
-            kraft_version_feature,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -91,11 +86,13 @@ pub struct Listener {
 
 impl Listener {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -118,13 +115,12 @@ pub struct KRaftVersionFeature {
 
 impl KRaftVersionFeature {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
+        let this = Self {
+            min_supported_version: r.i16()?,
+            max_supported_version: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            min_supported_version,
-            max_supported_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,21 +22,19 @@ impl Message for UpdateRaftVoterResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let mut current_leader = CurrentLeader::default();
+        let mut this = Self {
+            throttle_time_ms: r.i32()?,
+            error_code: r.i16()?,
+            current_leader: CurrentLeader::default(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                0 => current_leader = CurrentLeader::decode(r, version)?,
+                0 => this.current_leader = CurrentLeader::decode(r, version)?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            current_leader,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -80,17 +78,14 @@ impl Default for CurrentLeader {
 
 impl CurrentLeader {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.i32()?;
+        let this = Self {
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+            host: r.str(true)?,
+            port: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            leader_id,
-            leader_epoch,
-            host,
-            port,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -41,21 +41,16 @@ impl Message for UserScramCredentialRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let name = r.str(true)?;
-        let mechanism = r.i8()?;
-        let salt = r.bytes(true)?;
-        let stored_key = r.bytes(true)?;
-        let server_key = r.bytes(true)?;
-        let iterations = r.i32()?;
+        let this = Self {
+            name: r.str(true)?,
+            mechanism: r.i8()?,
+            salt: r.bytes(true)?,
+            stored_key: r.bytes(true)?,
+            server_key: r.bytes(true)?,
+            iterations: r.i32()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            mechanism,
-            salt,
-            stored_key,
-            server_key,
-            iterations,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

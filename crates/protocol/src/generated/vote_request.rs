@@ -34,15 +34,13 @@ impl Message for VoteRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let cluster_id = r.opt_str(true, true)?;
-        let voter_id = if version >= 1 { r.i32()? } else { -1 };
-        let topics = r.structs(true, 3, version, TopicData::decode)?;
+        let this = Self {
+            cluster_id: r.opt_str(true, true)?,
+            voter_id: if version >= 1 { r.i32()? } else { -1 },
+            topics: r.structs(true, 3, version, TopicData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            cluster_id,
-            voter_id,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -68,13 +66,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partitions = r.structs(true, 25, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partitions: r.structs(true, 25, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -108,25 +105,18 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let replica_epoch = r.i32()?;
-        let replica_id = r.i32()?;
-        let replica_directory_id = if version >= 1 { r.uuid()? } else { Uuid::ZERO };
-        let voter_directory_id = if version >= 1 { r.uuid()? } else { Uuid::ZERO };
-        let last_offset_epoch = r.i32()?;
-        let last_offset = r.i64()?;
-        let pre_vote = if version == 2 { r.bool()? } else { false };
+        let this = Self {
+            partition_index: r.i32()?,
+            replica_epoch: r.i32()?,
+            replica_id: r.i32()?,
+            replica_directory_id: if version >= 1 { r.uuid()? } else { Uuid::ZERO },
+            voter_directory_id: if version >= 1 { r.uuid()? } else { Uuid::ZERO },
+            last_offset_epoch: r.i32()?,
+            last_offset: r.i64()?,
+            pre_vote: if version == 2 { r.bool()? } else { false },
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            replica_epoch,
-            replica_id,
-            replica_directory_id,
-            voter_directory_id,
-            last_offset_epoch,
-            last_offset,
-            pre_vote,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {

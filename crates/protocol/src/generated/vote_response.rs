@@ -22,23 +22,21 @@ impl Message for VoteResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let error_code = r.i16()?;
-        let topics = r.structs(true, 3, version, TopicData::decode)?;
-        let mut node_endpoints = Vec::new();
+        let mut this = Self {
+            error_code: r.i16()?,
+            topics: r.structs(true, 3, version, TopicData::decode)?,
+            node_endpoints: Vec::new(),
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 0 if version >= 1 => {
-                    node_endpoints = r.structs(true, 8, version, NodeEndpoint::decode)?
+                    this.node_endpoints = r.structs(true, 8, version, NodeEndpoint::decode)?
                 }
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            error_code,
-            topics,
-            node_endpoints,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -73,13 +71,12 @@ pub struct TopicData {
 
 impl TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.str(true)?;
-        let partitions = r.structs(true, 16, version, PartitionData::decode)?;
+        let this = Self {
+            topic_name: r.str(true)?,
+            partitions: r.structs(true, 16, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_name,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -107,19 +104,15 @@ pub struct PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let vote_granted = r.bool()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+            leader_id: r.i32()?,
+            leader_epoch: r.i32()?,
+            vote_granted: r.bool()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-            leader_id,
-            leader_epoch,
-            vote_granted,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -146,15 +139,13 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            node_id: r.i32()?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            node_id,
-            host,
-            port,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -22,13 +22,12 @@ impl Message for VotersRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let version_ = r.i16()?;
-        let voters = r.structs(true, 27, version, Voter::decode)?;
+        let this = Self {
+            version: r.i16()?,
+            voters: r.structs(true, 27, version, Voter::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            version: version_,
-            voters,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -55,17 +54,14 @@ pub struct Voter {
 
 impl Voter {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
-        let endpoints = r.structs(true, 5, version, Endpoint::decode)?;
-        let kraft_version_feature = KRaftVersionFeature::decode(r, version)?;
+        let this = Self {
+            voter_id: r.i32()?,
+            voter_directory_id: r.uuid()?,
+            endpoints: r.structs(true, 5, version, Endpoint::decode)?,
+            kraft_version_feature: KRaftVersionFeature::decode(r, version)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            voter_id,
-            voter_directory_id,
-            endpoints,
-            kraft_version_feature,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -91,11 +87,13 @@ pub struct Endpoint {
 
 impl Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let host = r.str(true)?;
-        let port = r.u16()?;
+        let this = Self {
+            name: r.str(true)?,
+            host: r.str(true)?,
+            port: r.u16()?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, host, port })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
@@ -118,13 +116,12 @@ pub struct KRaftVersionFeature {
 
 impl KRaftVersionFeature {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
+        let this = Self {
+            min_supported_version: r.i16()?,
+            max_supported_version: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            min_supported_version,
-            max_supported_version,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

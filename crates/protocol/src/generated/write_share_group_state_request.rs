@@ -22,10 +22,12 @@ impl Message for WriteShareGroupStateRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let group_id = r.str(true)?;
-        let topics = r.structs(true, 18, version, WriteStateData::decode)?;
+        let this = Self {
+            group_id: r.str(true)?,
+            topics: r.structs(true, 18, version, WriteStateData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -48,13 +50,12 @@ pub struct WriteStateData {
 
 impl WriteStateData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.structs(true, 22, version, PartitionData::decode)?;
+        let this = Self {
+            topic_id: r.uuid()?,
+            partitions: r.structs(true, 22, version, PartitionData::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            topic_id,
-            partitions,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -103,32 +104,25 @@ impl Default for PartitionData {
 
 impl PartitionData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let state_epoch = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let delivery_complete_count = if version == 1 { r.i32()? } else { -1 };
-        let state_batches = r.structs(true, 20, version, StateBatch::decode)?;
-        let mut ottla_notes = Vec::new();
-        let mut ottla_valid_end = -1;
+        let mut this = Self {
+            partition: r.i32()?,
+            state_epoch: r.i32()?,
+            leader_epoch: r.i32()?,
+            start_offset: r.i64()?,
+            delivery_complete_count: if version == 1 { r.i32()? } else { -1 },
+            state_batches: r.structs(true, 20, version, StateBatch::decode)?,
+            ottla_notes: Vec::new(),
+            ottla_valid_end: -1,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_notes = r.numbers(true, Reader::i64)?,
-                10001 => ottla_valid_end = r.i64()?,
+                10000 => this.ottla_notes = r.numbers(true, Reader::i64)?,
+                10001 => this.ottla_valid_end = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            partition,
-            state_epoch,
-            leader_epoch,
-            start_offset,
-            delivery_complete_count,
-            state_batches,
-            ottla_notes,
-            ottla_valid_end,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -172,17 +166,14 @@ pub struct StateBatch {
 
 impl StateBatch {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_state = r.i8()?;
-        let delivery_count = r.i16()?;
+        let this = Self {
+            first_offset: r.i64()?,
+            last_offset: r.i64()?,
+            delivery_state: r.i8()?,
+            delivery_count: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            first_offset,
-            last_offset,
-            delivery_state,
-            delivery_count,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

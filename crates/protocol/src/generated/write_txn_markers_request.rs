@@ -18,9 +18,11 @@ impl Message for WriteTxnMarkersRequest {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let markers = r.structs(true, 17, version, WritableTxnMarker::decode)?;
+        let this = Self {
+            markers: r.structs(true, 17, version, WritableTxnMarker::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { markers })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -66,29 +68,23 @@ impl Default for WritableTxnMarker {
 
 impl WritableTxnMarker {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let transaction_result = r.bool()?;
-        let topics = r.structs(true, 3, version, WritableTxnMarkerTopic::decode)?;
-        let coordinator_epoch = r.i32()?;
-        let transaction_version = if version == 2 { r.i8()? } else { 0 };
-        let mut ottla_decided_at_ms = -1;
+        let mut this = Self {
+            producer_id: r.i64()?,
+            producer_epoch: r.i16()?,
+            transaction_result: r.bool()?,
+            topics: r.structs(true, 3, version, WritableTxnMarkerTopic::decode)?,
+            coordinator_epoch: r.i32()?,
+            transaction_version: if version == 2 { r.i8()? } else { 0 },
+            ottla_decided_at_ms: -1,
+        };
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
-                10000 => ottla_decided_at_ms = r.i64()?,
+                10000 => this.ottla_decided_at_ms = r.i64()?,
                 _ => r.skip_tag(),
             }
         }
-        Ok(Self {
-            producer_id,
-            producer_epoch,
-            transaction_result,
-            topics,
-            coordinator_epoch,
-            transaction_version,
-            ottla_decided_at_ms,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -122,13 +118,12 @@ pub struct WritableTxnMarkerTopic {
 
 impl WritableTxnMarkerTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partition_indexes = r.numbers(true, Reader::i32)?;
+        let this = Self {
+            name: r.str(true)?,
+            partition_indexes: r.numbers(true, Reader::i32)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            name,
-            partition_indexes,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

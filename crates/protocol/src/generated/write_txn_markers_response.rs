@@ -18,9 +18,11 @@ impl Message for WriteTxnMarkersResponse {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let markers = r.structs(true, 10, version, WritableTxnMarkerResult::decode)?;
+        let this = Self {
+            markers: r.structs(true, 10, version, WritableTxnMarkerResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { markers })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -47,13 +49,12 @@ pub struct WritableTxnMarkerResult {
 
 impl WritableTxnMarkerResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let producer_id = r.i64()?;
-        let topics = r.structs(true, 3, version, WritableTxnMarkerTopicResult::decode)?;
+        let this = Self {
+            producer_id: r.i64()?,
+            topics: r.structs(true, 3, version, WritableTxnMarkerTopicResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            producer_id,
-            topics,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -80,10 +81,12 @@ pub struct WritableTxnMarkerTopicResult {
 
 impl WritableTxnMarkerTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = r.str(true)?;
-        let partitions = r.structs(true, 7, version, WritableTxnMarkerPartitionResult::decode)?;
+        let this = Self {
+            name: r.str(true)?,
+            partitions: r.structs(true, 7, version, WritableTxnMarkerPartitionResult::decode)?,
+        };
         r.skip_tags()?;
-        Ok(Self { name, partitions })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -110,13 +113,12 @@ pub struct WritableTxnMarkerPartitionResult {
 
 impl WritableTxnMarkerPartitionResult {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let this = Self {
+            partition_index: r.i32()?,
+            error_code: r.i16()?,
+        };
         r.skip_tags()?;
-        Ok(Self {
-            partition_index,
-            error_code,
-        })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {

@@ -18,9 +18,11 @@ impl Message for ZkMigrationStateRecord {
 
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         crate::codec::check_decode::<Self>(version)?;
-        let zk_migration_state = r.i8()?;
+        let this = Self {
+            zk_migration_state: r.i8()?,
+        };
         r.skip_tags()?;
-        Ok(Self { zk_migration_state })
+        Ok(this)
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
