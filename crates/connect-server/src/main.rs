@@ -1,14 +1,11 @@
 //! The program `ottla-connect`.
 
-#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
-mod resolver;
-
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
-    resolver::use_built_in_sources();
+    env_tokio::os::use_built_in_resolver();
     #[cfg(target_os = "linux")]
     avoid_huge_pages();
     ottla_connect_server::Worker::standard().run()

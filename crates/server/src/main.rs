@@ -7,8 +7,6 @@
 )]
 
 mod allocator;
-#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
-mod resolver;
 mod shapes;
 mod tree;
 
@@ -16,7 +14,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
-    resolver::use_built_in_sources();
+    env_tokio::os::use_built_in_resolver();
     let args: Vec<_> = std::env::args_os().collect();
     let code = kafka_scripts::run(&args, tree::run).unwrap_or_else(|| tree::run(args));
     admin::stderr::finish();

@@ -94,6 +94,23 @@ pub fn physical_memory() -> Option<u64> {
     read(libc::_SC_PHYS_PAGES)?.checked_mul(read(libc::_SC_PAGESIZE)?)
 }
 
+/// Makes glibc use `/etc/hosts` and DNS, whatever `/etc/nsswitch.conf` says. Call it before the first thread starts.
+///
+/// glibc has these two built in. Other sources are shared libraries, and a static program that loads `myhostname`
+/// crashes (docs/internals/design-notes.md).
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+#[allow(unsafe_code, reason = "no crate wraps this function of glibc")]
+pub fn use_built_in_resolver() {
+    use std::ffi::{c_char, c_int};
+
+    unsafe extern "C" {
+        fn __nss_configure_lookup(database: *const c_char, sources: *const c_char) -> c_int;
+    }
+    // SAFETY: The declaration is that of <nss.h>. Both strings end with a zero and live for ever.
+    let status = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
+    assert_eq!(status, 0, "glibc knows the database `hosts`");
+}
+
 /// Whether this process was started with SIGHUP ignored, as `nohup` does.
 #[allow(unsafe_code, reason = "rustix cannot read the action of a signal")]
 pub(crate) fn is_hangup_ignored() -> bool {
