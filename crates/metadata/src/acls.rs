@@ -30,11 +30,6 @@ impl Acls {
         self.by_id.contains_key(&id)
     }
 
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.by_id.len()
-    }
-
     /// All rules. Those with the same pattern follow each other.
     pub fn iter(&self) -> impl Iterator<Item = (Uuid, &Acl)> {
         let lists = self.index.values().flat_map(SharedMap::values);

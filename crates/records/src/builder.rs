@@ -5,9 +5,7 @@ use types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TimestampM
 
 use crate::compression::{Codec, compress};
 use crate::iter::{Header, Record};
-use crate::layout::{
-    Attributes, BatchHeader, HEADER_SIZE, LOG_OVERHEAD, MAGIC, TimestampType, seal,
-};
+use crate::layout::{Attributes, BatchHeader, HEADER_SIZE, LOG_OVERHEAD, MAGIC, seal};
 use crate::varint::{varint_size, varlong_size, write_varint, write_varlong};
 use crate::walk::RecordView;
 
@@ -89,16 +87,6 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets the timestamp of all records to `now`.
-    #[must_use]
-    pub fn log_append_time(mut self, now: TimestampMs) -> Self {
-        self.attributes = self
-            .attributes
-            .with_timestamp_type(TimestampType::LogAppendTime);
-        self.max_timestamp = now;
-        self
-    }
-
     #[must_use]
     pub fn base_offset(mut self, base_offset: Offset) -> Self {
         self.base_offset = base_offset;
@@ -122,9 +110,7 @@ impl BatchBuilder {
         if self.count == 0 {
             self.base_timestamp = timestamp;
         }
-        if self.attributes.timestamp_type() == TimestampType::CreateTime {
-            self.max_timestamp = self.max_timestamp.max(timestamp);
-        }
+        self.max_timestamp = self.max_timestamp.max(timestamp);
         let timestamp_delta = timestamp.0.wrapping_sub(self.base_timestamp.0);
         let offset_delta = self.count;
         let length = fields_size(timestamp_delta, offset_delta, key, value, headers);

@@ -34,7 +34,6 @@ pub struct BrokerConfig {
     pub max_connections_per_ip: i32,
     pub connection_limits: ConnectionLimits,
     pub max_incremental_fetch_session_cache_slots: i32,
-    pub max_request_partition_size_limit: i32,
     pub request_timeout_ms: i32,
     pub log_cleaner: CleanerConfig,
     pub objects: ObjectsConfig,
@@ -52,7 +51,6 @@ pub struct BrokerConfig {
     /// `ottla.client.state.trim.before`
     pub client_state_trim_before: Option<types::TimestampMs>,
     pub producer_id_expiration_ms: i32,
-    pub producer_id_expiration_check_interval_ms: i32,
     pub transactional_id_expiration_ms: i64,
     pub transaction_remove_expired_transaction_cleanup_interval_ms: i64,
     pub transaction_partition_verification_enable: bool,
@@ -88,9 +86,7 @@ pub struct BrokerConfig {
     pub replica_alter_log_dirs_io_max_bytes_per_second: i64,
     pub broker_heartbeat_interval_ms: i64,
     pub broker_session_timeout_ms: i64,
-    pub initial_broker_registration_timeout_ms: i64,
     pub controller_quorum_election_timeout_ms: i64,
-    pub controller_quorum_election_backoff_max_ms: i64,
     pub controller_quorum_fetch_timeout_ms: i64,
     pub controller_quorum_request_timeout_ms: i64,
     pub controller_quorum_retry_backoff_ms: i64,
@@ -135,7 +131,6 @@ impl BrokerConfig {
             max_incremental_fetch_session_cache_slots: int(
                 "max.incremental.fetch.session.cache.slots",
             ),
-            max_request_partition_size_limit: int("max.request.partition.size.limit"),
             request_timeout_ms: int("request.timeout.ms"),
             log_cleaner: CleanerConfig::resolve(layers),
             objects: ObjectsConfig::resolve(layers),
@@ -153,9 +148,6 @@ impl BrokerConfig {
                 .filter(|it| *it > 0)
                 .map(types::TimestampMs),
             producer_id_expiration_ms: int("producer.id.expiration.ms"),
-            producer_id_expiration_check_interval_ms: int(
-                "producer.id.expiration.check.interval.ms",
-            ),
             transactional_id_expiration_ms: long("transactional.id.expiration.ms"),
             transaction_remove_expired_transaction_cleanup_interval_ms: long(
                 "transaction.remove.expired.transaction.cleanup.interval.ms",
@@ -204,11 +196,7 @@ impl BrokerConfig {
             ),
             broker_heartbeat_interval_ms: long("broker.heartbeat.interval.ms"),
             broker_session_timeout_ms: long("broker.session.timeout.ms"),
-            initial_broker_registration_timeout_ms: long("initial.broker.registration.timeout.ms"),
             controller_quorum_election_timeout_ms: long("controller.quorum.election.timeout.ms"),
-            controller_quorum_election_backoff_max_ms: long(
-                "controller.quorum.election.backoff.max.ms",
-            ),
             controller_quorum_fetch_timeout_ms: long("controller.quorum.fetch.timeout.ms"),
             controller_quorum_request_timeout_ms: long("controller.quorum.request.timeout.ms"),
             controller_quorum_retry_backoff_ms: long("controller.quorum.retry.backoff.ms"),
