@@ -19,18 +19,12 @@ impl Ask<GroupCoordinator> for DeleteGroup {
     type Answer = DeletableGroupResult;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
         let deletion = Deletion::Group {
             to,
             group_id: self.group_id.detached(),
             begun: false,
         };
-        core.delete(soft, now, deletion, out);
+        with.core.delete(with.soft, with.now, deletion, with.out);
     }
 }
 

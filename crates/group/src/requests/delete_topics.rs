@@ -18,19 +18,13 @@ impl Ask<GroupCoordinator> for DeleteTopics {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
         let topics = self.topics.iter();
         let deletion = Deletion::Topics {
             to,
             topics: topics.map(|(name, id)| (name.detached(), *id)).collect(),
             from: None,
         };
-        core.delete(soft, now, deletion, out);
+        with.core.delete(with.soft, with.now, deletion, with.out);
     }
 }
 

@@ -23,10 +23,8 @@ impl Ask<GroupCoordinator> for ListGroups {
     type Answer = Result<Vec<ListedGroup>, ErrorCode>;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core, soft, out, ..
-        } = with;
-        out.answer(to, Ok(core.list_groups(soft, &self.states, &self.types)));
+        let groups = with.core.list_groups(with.soft, &self.states, &self.types);
+        with.out.answer(to, Ok(groups));
     }
 }
 

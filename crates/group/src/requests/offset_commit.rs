@@ -1,5 +1,6 @@
 //! OffsetCommit: stores offsets.
 
+use protocol::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use state_machine::{Ask, ReplyTo};
@@ -126,57 +127,37 @@ impl GroupCoordinator {
             retention_ms => TimestampMs(now.wall.0.saturating_add(retention_ms)),
         };
         let mut records = Vec::new();
-        let topics = request
-            .topics
-            .iter()
-            .map(|topic| OffsetCommitResponseTopic {
-                name: topic.name.clone(),
-                topic_id: topic.topic_id,
-                partitions: topic
-                    .partitions
-                    .iter()
-                    .map(|partition| {
-                        let metadata = partition.committed_metadata.clone().unwrap_or_default();
-                        let error = if self.is_too_long(&metadata) {
-                            ErrorCode::OFFSET_METADATA_TOO_LARGE
-                        } else {
-                            records.push(Record::OffsetCommit {
-                                group_id: request.group_id.clone(),
-                                topic: topic.name.clone(),
-                                partition: partition.partition_index,
-                                value: Some(OffsetAndMetadata {
-                                    offset: Offset(partition.committed_offset),
-                                    leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
-                                    metadata,
-                                    commit_timestamp: now.wall.into(),
-                                    expire_timestamp,
-                                    // The record version with an expiry time has no topic id.
-                                    topic_id: if expire_timestamp == TimestampMs::NONE {
-                                        topic.topic_id
-                                    } else {
-                                        Uuid::ZERO
-                                    },
-                                }),
-                            });
-                            ErrorCode::NONE
-                        };
-                        OffsetCommitResponsePartition {
-                            partition_index: partition.partition_index,
-                            error_code: error.0,
-                        }
-                    })
-                    .collect(),
-            })
-            .collect();
+        let response = respond(request, |topic, partition| {
+            let metadata = partition.committed_metadata.clone().unwrap_or_default();
+            if self.is_too_long(&metadata) {
+                return ErrorCode::OFFSET_METADATA_TOO_LARGE;
+            }
+            records.push(Record::OffsetCommit {
+                group_id: request.group_id.clone(),
+                topic: topic.name.clone(),
+                partition: partition.partition_index,
+                value: Some(OffsetAndMetadata {
+                    offset: Offset(partition.committed_offset),
+                    leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
+                    metadata,
+                    commit_timestamp: now.wall.into(),
+                    expire_timestamp,
+                    // The record version with an expiry time has no topic id.
+                    topic_id: if expire_timestamp == TimestampMs::NONE {
+                        topic.topic_id
+                    } else {
+                        Uuid::ZERO
+                    },
+                }),
+            });
+            ErrorCode::NONE
+        });
         if !self.fits(&records) {
             sometimes!(Rare: "a commit is too large for the log");
             return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
         }
         out.records.append(&mut records);
-        OffsetCommitResponse {
-            topics,
-            ..Default::default()
-        }
+        response
     }
 
     /// Like Kafka, count UTF-16 code units. A text never has more of them than bytes.
@@ -188,23 +169,26 @@ impl GroupCoordinator {
 
 /// The same error for all partitions.
 pub(super) fn refused(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
+    respond(request, |_, _| error)
+}
+
+fn respond(
+    request: &OffsetCommitRequest,
+    mut error_of: impl FnMut(&OffsetCommitRequestTopic, &OffsetCommitRequestPartition) -> ErrorCode,
+) -> OffsetCommitResponse {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = (topic.partitions.iter()).map(|it| OffsetCommitResponsePartition {
+            partition_index: it.partition_index,
+            error_code: error_of(topic, it).0,
+        });
+        OffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
+    });
     OffsetCommitResponse {
-        topics: request
-            .topics
-            .iter()
-            .map(|topic| OffsetCommitResponseTopic {
-                name: topic.name.clone(),
-                topic_id: topic.topic_id,
-                partitions: topic
-                    .partitions
-                    .iter()
-                    .map(|partition| OffsetCommitResponsePartition {
-                        partition_index: partition.partition_index,
-                        error_code: error.0,
-                    })
-                    .collect(),
-            })
-            .collect(),
+        topics: topics.collect(),
         ..Default::default()
     }
 }
@@ -215,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_commit_is_refused_for_each_partition() {
-        let topic = protocol::offset_commit_request::OffsetCommitRequestTopic {
+        let topic = OffsetCommitRequestTopic {
             name: Str::from("t"),
             partitions: vec![Default::default(); 3],
             ..Default::default()

@@ -19,11 +19,8 @@ impl Ask<GroupCoordinator> for OffsetDelete {
     type Answer = OffsetDeleteResponse;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core, soft, out, ..
-        } = with;
-        let response = core.delete_offsets(soft, &self.request, out);
-        out.answer(to, response);
+        let response = with.core.delete_offsets(with.soft, &self.request, with.out);
+        with.out.answer(to, response);
     }
 }
 

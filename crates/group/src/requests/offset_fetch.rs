@@ -84,27 +84,24 @@ impl OffsetFetchGroup {
             Some(topics) if self.version < 2 => topics.as_slice(),
             _ => &[],
         };
+        let refuse = |partition| without_offset(partition, error);
         OffsetFetchResponseGroup {
             group_id: self.group_id.clone(),
-            topics: topics
-                .iter()
-                .map(|topic| OffsetFetchResponseTopics {
-                    name: topic.name.clone(),
-                    topic_id: topic.topic_id,
-                    partitions: topic
-                        .partitions
-                        .iter()
-                        .map(|&partition_index| OffsetFetchResponsePartitions {
-                            partition_index,
-                            committed_offset: -1,
-                            committed_leader_epoch: -1,
-                            metadata: Some(Str::new()),
-                            error_code: error.0,
-                        })
-                        .collect(),
-                })
-                .collect(),
+            topics: topics.iter().map(|it| it.respond(refuse)).collect(),
             error_code: error.0,
+        }
+    }
+}
+
+impl OffsetFetchTopic {
+    fn respond(
+        &self,
+        answer: impl Fn(i32) -> OffsetFetchResponsePartitions,
+    ) -> OffsetFetchResponseTopics {
+        OffsetFetchResponseTopics {
+            name: self.name.clone(),
+            topic_id: self.topic_id,
+            partitions: self.partitions.iter().copied().map(answer).collect(),
         }
     }
 }
@@ -126,10 +123,7 @@ impl GroupCoordinator {
                     .is_unstable(&request.group_id, topic, partition)
             {
                 sometimes!(Uncommon: "an OffsetFetch meets a pending offset");
-                OffsetFetchResponsePartitions {
-                    error_code: ErrorCode::UNSTABLE_OFFSET_COMMIT.0,
-                    ..fetched(partition, None)
-                }
+                without_offset(partition, ErrorCode::UNSTABLE_OFFSET_COMMIT)
             } else {
                 let mut found = fetched(partition, offset);
                 if let Some(end) =
@@ -142,23 +136,14 @@ impl GroupCoordinator {
             }
         };
         let topics = match &request.topics {
-            Some(topics) => topics
-                .iter()
-                .map(|topic| OffsetFetchResponseTopics {
-                    name: topic.name.clone(),
-                    topic_id: topic.topic_id,
-                    partitions: topic
-                        .partitions
-                        .iter()
-                        .map(|&partition| {
-                            let offset = stored
-                                .and_then(|stored| stored.offset(&topic.name, partition))
-                                .filter(|offset| offset.is_for(topic.topic_id));
-                            answer(&topic.name, partition, offset)
-                        })
-                        .collect(),
+            Some(topics) => Vec::from_iter(topics.iter().map(|topic| {
+                topic.respond(|partition| {
+                    let offset = stored
+                        .and_then(|stored| stored.offset(&topic.name, partition))
+                        .filter(|offset| offset.is_for(topic.topic_id));
+                    answer(&topic.name, partition, offset)
                 })
-                .collect(),
+            })),
             None => stored
                 .iter()
                 .flat_map(|stored| stored.current_offsets(&self.image))
@@ -191,13 +176,17 @@ fn fetched(
             metadata: Some(offset.metadata.clone()),
             error_code: ErrorCode::NONE.0,
         },
-        None => OffsetFetchResponsePartitions {
-            partition_index,
-            committed_offset: -1,
-            committed_leader_epoch: -1,
-            metadata: Some(Str::new()),
-            error_code: ErrorCode::NONE.0,
-        },
+        None => without_offset(partition_index, ErrorCode::NONE),
+    }
+}
+
+fn without_offset(partition_index: i32, error: ErrorCode) -> OffsetFetchResponsePartitions {
+    OffsetFetchResponsePartitions {
+        partition_index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some(Str::new()),
+        error_code: error.0,
     }
 }
 
@@ -272,36 +261,22 @@ pub fn merge_offset_fetch(
         .expect("up to version 7 one group is asked about");
     // Version 1 reports errors only per partition.
     let in_partitions = version < 2 && group.error_code != ErrorCode::NONE.0;
-    let topics = group
-        .topics
-        .into_iter()
-        .map(|topic| OffsetFetchResponseTopic {
-            name: topic.name,
-            partitions: topic
-                .partitions
-                .into_iter()
-                .map(|partition| {
-                    if in_partitions {
-                        OffsetFetchResponsePartition {
-                            partition_index: partition.partition_index,
-                            committed_offset: -1,
-                            committed_leader_epoch: -1,
-                            metadata: Some(Str::new()),
-                            error_code: group.error_code,
-                        }
-                    } else {
-                        OffsetFetchResponsePartition {
-                            partition_index: partition.partition_index,
-                            committed_offset: partition.committed_offset,
-                            committed_leader_epoch: partition.committed_leader_epoch,
-                            metadata: partition.metadata,
-                            error_code: partition.error_code,
-                        }
-                    }
-                })
-                .collect(),
-        })
-        .collect();
+    let old_form = |mut it: OffsetFetchResponsePartitions| {
+        if in_partitions {
+            it = without_offset(it.partition_index, ErrorCode(group.error_code));
+        }
+        OffsetFetchResponsePartition {
+            partition_index: it.partition_index,
+            committed_offset: it.committed_offset,
+            committed_leader_epoch: it.committed_leader_epoch,
+            metadata: it.metadata,
+            error_code: it.error_code,
+        }
+    };
+    let topics = Vec::from_iter(group.topics.into_iter().map(|it| OffsetFetchResponseTopic {
+        name: it.name,
+        partitions: it.partitions.into_iter().map(old_form).collect(),
+    }));
     let error_code = if version < 2 {
         ErrorCode::NONE.0
     } else {
