@@ -1,6 +1,8 @@
 //! Maps a schema of Avro to one of Connect, and keeps what decoding needs of it.
 //!
-//! The crate `schema` checks the text and resolves its references. Its graph is private, so this maps the resolved text.
+//! The crate `schema` checks the text and resolves its references. This module walks the resolved text again, and not
+//! that crate's graph. The graph is cyclic and made for comparing schemas, so the mapping would still need its own walk
+//! with its own limits. It would save only the lookup of names, and make the graph a part of the API of `schema`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
