@@ -23,7 +23,6 @@ use crate::Controller;
 use crate::decided::Decided;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
-use crate::settings::config_record;
 
 /// A key and its new value. `None` removes the value.
 pub(crate) type Change = (Str, Option<Str>);
@@ -361,7 +360,7 @@ impl Controller {
         let records = |(name, value): Change| {
             (is_for_all.then(|| self.change_agreed_key(&name, value.as_deref())))
                 .flatten()
-                .unwrap_or_else(|| vec![config_record(target, name, value)])
+                .unwrap_or_else(|| vec![target.record(name, value)])
         };
         Ok(changes
             .into_iter()

@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::{MIN_INSYNC_REPLICAS, validate};
-use metadata::{PartitionRegistration, TopicConfig, names};
+use metadata::{ConfigResource, PartitionRegistration, ResourceType, TopicConfig, names};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
-use protocol::{
-    ConfigRecord, CreateTopicsRequest, CreateTopicsResponse, MetadataRecord, Str, TopicRecord,
-};
+use protocol::{CreateTopicsRequest, CreateTopicsResponse, MetadataRecord, Str, TopicRecord};
 use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
@@ -134,14 +132,10 @@ impl Controller {
             topic_id,
         };
         let mut records = vec![MetadataRecord::from(topic_record)];
-        records.extend(configs.iter().map(|(name, value)| {
-            MetadataRecord::from(ConfigRecord {
-                resource_type: metadata::ResourceType::Topic.number(),
-                resource_name: topic.name.detached(),
-                name: name.clone(),
-                value: Some(value.clone()),
-            })
-        }));
+        let resource = ConfigResource::new(ResourceType::Topic, topic.name.detached());
+        for (key, value) in &configs {
+            records.push(resource.record(key.clone(), Some(value.clone())));
+        }
         let config = TopicConfig::resolve(&self.image.layers(), &configs);
         for (index, mut partition) in (0..).zip(partitions) {
             add_elr(&mut partition, config.min_insync_replicas);

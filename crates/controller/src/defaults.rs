@@ -16,7 +16,6 @@ use types::ErrorCode;
 use crate::Controller;
 use crate::draft::Draft;
 use crate::error::Refused;
-use crate::settings::config_record;
 
 impl Controller {
     /// The replication factor of a new topic. `asked` is -1 for the default.
@@ -111,6 +110,6 @@ pub(crate) fn store_min_isr_defaults(draft: &mut Draft) {
             }
             _ => continue,
         };
-        draft.push(config_record(&resource, MIN_INSYNC_REPLICAS.into(), value));
+        draft.push(resource.record(MIN_INSYNC_REPLICAS.into(), value));
     }
 }

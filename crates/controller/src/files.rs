@@ -15,7 +15,6 @@ use types::BrokerId;
 
 use crate::Controller;
 use crate::draft::Draft;
-use crate::settings::config_record;
 
 /// The brokers that have sent a heartbeat since a change of `ottla.durability` has become possible.
 #[derive(Clone, Debug, Default)]
@@ -100,7 +99,7 @@ impl Controller {
                 let one = ConfigResource::new(ResourceType::Broker, broker.id.to_string());
                 if let Some(own) = image.configs(&one).get(it.key) {
                     of_operator = Some(own.as_str());
-                    records.push(config_record(&one, it.key.into(), None));
+                    records.push(one.record(it.key.into(), None));
                 }
             }
             if of_operator.is_some() && it.origin == Origin::Files {
@@ -150,9 +149,9 @@ impl Controller {
 
 fn value_record(key: &'static str, value: Option<&str>) -> MetadataRecord {
     let all = ConfigResource::new(ResourceType::Broker, "");
-    config_record(&all, key.into(), value.map(Str::from))
+    all.record(key.into(), value.map(Str::from))
 }
 
 fn origin_record(key: &'static str, value: Option<&str>, origin: Origin) -> MetadataRecord {
-    config_record(&origins(), key.into(), origin.text(value))
+    origins().record(key.into(), origin.text(value))
 }

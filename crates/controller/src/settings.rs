@@ -4,8 +4,8 @@
 //! several brokers, the [`metadata::configs::AGREED_KEYS`] come from the metadata log alone. The module
 //! `files` copies them there.
 
-use metadata::{ConfigResource, Delta};
-use protocol::{ConfigRecord, MetadataRecord, Str};
+use metadata::Delta;
+use protocol::Str;
 
 use crate::Controller;
 use crate::defaults::{has_min_isr, store_min_isr_defaults};
@@ -43,18 +43,4 @@ impl Controller {
             }
         }
     }
-}
-
-/// `None` removes the setting.
-pub(crate) fn config_record(
-    resource: &ConfigResource,
-    name: Str,
-    value: Option<Str>,
-) -> MetadataRecord {
-    MetadataRecord::from(ConfigRecord {
-        resource_type: resource.resource_type.number(),
-        resource_name: resource.name.clone(),
-        name,
-        value,
-    })
 }

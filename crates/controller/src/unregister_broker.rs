@@ -10,7 +10,6 @@ use types::{BrokerId, ErrorCode, sometimes};
 use crate::Controller;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
-use crate::settings::config_record;
 
 impl Controller {
     pub(crate) fn unregister_broker(
@@ -48,7 +47,7 @@ impl Controller {
         draft.change_replicas_of(id, |change| change.lost_a_directory(id));
         let resource = ConfigResource::new(ResourceType::Broker, id.to_string());
         for name in self.image.configs(&resource).keys() {
-            draft.push(config_record(&resource, name.clone(), None));
+            draft.push(resource.record(name.clone(), None));
         }
         self.follow_settings(draft);
         Ok(())

@@ -54,5 +54,5 @@ pub use controller::ControllerRegistration;
 pub use delta::{Delta, ReplicaChange};
 pub use image::Image;
 pub use registration::FeatureRange;
-pub use security_image::{SecurityImage, quota_record};
+pub use security_image::{SecurityImage, quota_of, quota_record};
 pub use topic::{LeaderRecoveryState, PartitionRegistration, TopicImage};

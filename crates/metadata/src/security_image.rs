@@ -114,13 +114,7 @@ impl SecurityImage {
     }
 
     fn set_quota(&mut self, record: &ClientQuotaRecord) -> Result<(), String> {
-        let entity = Entity::from_parts(
-            record
-                .entity
-                .iter()
-                .map(|it| (&it.entity_type, &it.entity_name)),
-        )?;
-        let kind = Kind::of(&entity, &record.key)?;
+        let (entity, kind) = quota_of(record)?;
         if record.remove {
             self.quotas.remove(&(entity, kind));
         } else {
@@ -139,6 +133,13 @@ impl SecurityImage {
         let secret = self.decoys.to_record().map(MetadataRecord::from);
         acls.chain(secret).chain(users).chain(tokens).chain(quotas)
     }
+}
+
+/// Which quota `record` changes.
+pub fn quota_of(record: &ClientQuotaRecord) -> Result<(Entity, Kind), String> {
+    let parts = record.entity.iter();
+    let entity = Entity::from_parts(parts.map(|it| (&it.entity_type, &it.entity_name)))?;
+    Kind::of(&entity, &record.key).map(|kind| (entity, kind))
 }
 
 /// `None` removes the quota.

@@ -1,6 +1,6 @@
 //! Converts an image into records, for snapshots of the metadata log.
 
-use protocol::{ConfigRecord, FeatureLevelRecord, MetadataRecord, ProducerIdsRecord, TopicRecord};
+use protocol::{FeatureLevelRecord, MetadataRecord, ProducerIdsRecord, TopicRecord};
 
 use crate::image::Image;
 
@@ -18,14 +18,7 @@ impl Image {
         let brokers = self.brokers().map(|broker| broker.to_record().into());
         // Settings come before topics, so that the settings of each topic are computed only once.
         let configs = self.configs.iter().flat_map(|(resource, configs)| {
-            configs.iter().map(|(name, value)| {
-                MetadataRecord::from(ConfigRecord {
-                    resource_type: resource.resource_type.number(),
-                    resource_name: resource.name.clone(),
-                    name: name.clone(),
-                    value: Some(value.clone()),
-                })
-            })
+            (configs.iter()).map(|(key, value)| resource.record(key.clone(), Some(value.clone())))
         });
         let topics = self.topics().flat_map(|topic| {
             let topic_record = TopicRecord {

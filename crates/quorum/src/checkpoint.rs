@@ -92,10 +92,7 @@ pub(crate) async fn adopt<E: Env>(
         .spawner()
         .offload("snapshot", move || decode(copy, id, empty))
         .await;
-    let decoded = decoded.map_err(|reason| StorageError::Damaged {
-        path: path.clone(),
-        reason,
-    })?;
+    let decoded = decoded.map_err(|reason| StorageError::damaged(&path, reason))?;
     if may_store(&decoded.1) {
         files::replace_durably(env.disk(), &path, bytes)
             .await

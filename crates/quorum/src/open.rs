@@ -91,10 +91,7 @@ impl<E: Env> Found<E> {
             if !has_others {
                 let reason = "is missing, although this node has run before: start with --join if the \
                               cluster has other voters; else restore it from a copy, or run `ottla log repair`";
-                return Err(StorageError::Damaged {
-                    path,
-                    reason: reason.into(),
-                });
+                return Err(StorageError::damaged(&path, reason));
             }
             sometimes!(Rare: "a node has lost its metadata log");
             renew(&mut identity, disk, logs.path(), fresh).await?;
@@ -136,10 +133,7 @@ impl<E: Env> Found<E> {
         if is_orphan && !has_others {
             let reason = "the only voter is this node with another directory.id: restore meta.properties, \
                           or run `ottla cluster quorum recover`";
-            return Err(StorageError::Damaged {
-                path,
-                reason: reason.into(),
-            });
+            return Err(StorageError::damaged(&path, reason));
         }
         Ok(found)
     }
@@ -179,17 +173,12 @@ impl<E: Env> Found<E> {
                 "the log ends at offset {}, before its snapshot",
                 recovered.log_end
             );
-            return Err(StorageError::Damaged {
-                path: log.dir().into(),
-                reason,
-            });
+            return Err(StorageError::damaged(log.dir(), reason));
         }
         if election == ElectionState::NONE && recovered.log_end > NextOffset(0) {
             sometimes!(Rare: "a voter has lost its vote");
-            lost_vote.get_or_insert(StorageError::Damaged {
-                path: log.dir().join(super::state_file::NAME),
-                reason: "is missing".into(),
-            });
+            let path = log.dir().join(super::state_file::NAME);
+            lost_vote.get_or_insert(StorageError::damaged(&path, "is missing"));
         }
         Ok(Found {
             identity,
@@ -313,10 +302,7 @@ impl<E: Env> Opened<E> {
         mut epochs: EpochCache,
         snapshot: Snapshot,
     ) -> Result<Opened<E>, StorageError> {
-        let damaged = |reason| StorageError::Damaged {
-            path: directory(logs.path()),
-            reason,
-        };
+        let damaged = |reason: String| StorageError::damaged(&directory(logs.path()), reason);
         let mut next = snapshot.id.end;
         if log.log_start_offset().is_before(next)
             && !contains(&epochs, log.log_end_offset(), snapshot.id)

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use env::{Entropy, Env};
 use metadata::{ConfigResource, Image, ResourceType};
-use protocol::{AbortTransactionRecord, ConfigRecord, MetadataRecord, ProducerIdsRecord};
+use protocol::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
 use raft::{ElectionState, VoterSet};
 use rand_core::Rng;
 use storage::Logs;
@@ -400,12 +400,7 @@ fn skip_ahead(
         next_producer_id: old.next_producer_id() + IDS_SKIPPED,
     };
     new.apply(&ids.into())?;
-    let noted = ConfigRecord {
-        resource_type: note().resource_type.number(),
-        resource_name: note().name,
-        name: SOURCE_END.into(),
-        value: Some(source_end.0.to_string().into()),
-    };
-    new.apply(&noted.into())?;
+    let end = source_end.0.to_string();
+    new.apply(&note().record(SOURCE_END.into(), Some(end.into())))?;
     Ok(new)
 }

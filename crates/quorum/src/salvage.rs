@@ -9,10 +9,9 @@ use std::path::PathBuf;
 use controller::Record;
 use env::{Disk, Env};
 use metadata::names::{METADATA_TOPIC, SCHEMAS_TOPIC, is_internal};
-use metadata::{Image, ResourceType};
+use metadata::{ConfigResource, Image, ResourceType};
 use protocol::{
-    AbortTransactionRecord, ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord,
-    TopicRecord,
+    AbortTransactionRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 use raft::VoterSet;
 use state_machine::for_each_record;
@@ -180,14 +179,10 @@ fn missing_records(
                 ("retention.bytes", "-1"),
             ],
         };
-        records.extend(settings.iter().map(|(key, value)| {
-            MetadataRecord::from(ConfigRecord {
-                resource_type: ResourceType::Topic.number(),
-                resource_name: name.into(),
-                name: (*key).into(),
-                value: Some((*value).into()),
-            })
-        }));
+        let topic = ConfigResource::new(ResourceType::Topic, name);
+        for (key, value) in settings {
+            records.push(topic.record((*key).into(), Some((*value).into())));
+        }
     }
     let last = epochs.keys().next_back().copied().unwrap_or(0);
     let unknown = (0..=last).filter(|index| known.is_none_or(|it| it.partition(*index).is_none()));

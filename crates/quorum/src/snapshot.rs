@@ -74,10 +74,7 @@ impl Snapshots {
                 "the metadata up to offset {end} can be read from snapshots, and the log from {start} to {log_end}: \
                  what lies between is lost"
             );
-            return Err(StorageError::Damaged {
-                path: dir.to_path_buf(),
-                reason,
-            });
+            return Err(StorageError::damaged(dir, reason));
         }
         for id in damaged {
             // Delete damaged snapshots. Otherwise one could count as readable later.

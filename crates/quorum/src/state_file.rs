@@ -46,10 +46,7 @@ impl<D: Disk> StateFile<D> {
     pub async fn read(&self) -> Result<Option<ElectionState>, StorageError> {
         let bytes = read_small(&self.disk, &self.path).await?;
         let state = bytes.map(|bytes| parse(&bytes)).transpose();
-        state.map_err(|reason| StorageError::Damaged {
-            path: self.path.clone(),
-            reason: format!("is damaged ({reason})"),
-        })
+        state.map_err(|reason| StorageError::damaged(&self.path, format!("is damaged ({reason})")))
     }
 
     /// Writes the file and makes it durable.

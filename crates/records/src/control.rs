@@ -20,7 +20,7 @@ use crate::builder::BatchBuilder;
 use crate::compression::Codec;
 use crate::iter::{Batch, Record};
 use crate::layout::BatchError;
-use crate::varint::{Cursor, SHORT};
+use crate::varint::{Cursor, SHORT, write_unsigned};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TransactionResult {
@@ -243,7 +243,7 @@ impl LeaderChange {
         out.extend_from_slice(&self.version.to_be_bytes());
         out.extend_from_slice(&self.leader_id.0.to_be_bytes());
         for voters in [&self.voters, &self.granting_voters] {
-            write_unsigned(out, voters.len() as u32 + 1);
+            write_unsigned(out, voters.len() as u64 + 1);
             for voter in voters {
                 out.extend_from_slice(&voter.id.0.to_be_bytes());
                 if self.version >= 1 {
@@ -270,7 +270,7 @@ impl LeaderChange {
 }
 
 fn read_voters(version: i16, cursor: &mut Cursor<'_>) -> Result<Vec<Voter>, &'static str> {
-    let count = read_unsigned(cursor)?.saturating_sub(1);
+    let count = cursor.unsigned()?.saturating_sub(1);
     // The loop ends because a voter takes at least five bytes.
     let mut voters = Vec::new();
     for _ in 0..count {
@@ -287,32 +287,12 @@ fn read_voters(version: i16, cursor: &mut Cursor<'_>) -> Result<Vec<Voter>, &'st
 }
 
 fn skip_tags(cursor: &mut Cursor<'_>) -> Result<(), &'static str> {
-    for _ in 0..read_unsigned(cursor)? {
-        read_unsigned(cursor)?;
-        let size = read_unsigned(cursor)?;
+    for _ in 0..cursor.unsigned()? {
+        cursor.unsigned()?;
+        let size = cursor.unsigned()?;
         cursor.take(size as usize)?;
     }
     Ok(())
-}
-
-fn read_unsigned(cursor: &mut Cursor<'_>) -> Result<u32, &'static str> {
-    let mut value = 0u32;
-    for i in 0..5 {
-        let byte = cursor.byte()?;
-        value |= u32::from(byte & 0x7f) << (7 * i);
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err("a variable-length integer is too long")
-}
-
-fn write_unsigned(out: &mut Vec<u8>, mut value: u32) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 fn array<const N: usize>(cursor: &mut Cursor<'_>) -> Result<[u8; N], &'static str> {

@@ -67,6 +67,11 @@ impl<'a> Cursor<'a> {
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
+    /// A number without zig-zag, as in the values of control records.
+    pub(crate) fn unsigned(&mut self) -> Result<u32, &'static str> {
+        Ok(self.long_form(5)? as u32)
+    }
+
     /// Most lengths and deltas fit into one or two bytes.
     #[inline(always)]
     fn short_form(&mut self) -> Option<u32> {
@@ -98,14 +103,14 @@ impl<'a> Cursor<'a> {
 }
 
 pub(crate) fn write_varint(out: &mut Vec<u8>, value: i32) {
-    write_raw(out, u64::from(((value << 1) ^ (value >> 31)) as u32));
+    write_unsigned(out, u64::from(((value << 1) ^ (value >> 31)) as u32));
 }
 
 pub(crate) fn write_varlong(out: &mut Vec<u8>, value: i64) {
-    write_raw(out, ((value << 1) ^ (value >> 63)) as u64);
+    write_unsigned(out, ((value << 1) ^ (value >> 63)) as u64);
 }
 
-fn write_raw(out: &mut Vec<u8>, mut raw: u64) {
+pub(crate) fn write_unsigned(out: &mut Vec<u8>, mut raw: u64) {
     while raw >= 0x80 {
         out.push(raw as u8 | 0x80);
         raw >>= 7;

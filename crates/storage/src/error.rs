@@ -60,7 +60,7 @@ impl StorageError {
         move |source| StorageError::Io { path, source }
     }
 
-    pub(crate) fn damaged(path: &Path, reason: impl Into<String>) -> StorageError {
+    pub fn damaged(path: &Path, reason: impl Into<String>) -> StorageError {
         StorageError::Damaged {
             path: path.to_path_buf(),
             reason: reason.into(),

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::links::{ItemKind, ItemState, Link, SEALED_BY, lockouts, quota_key};
 use metadata::{ConfigResource, Image, ResourceType};
 use protocol::{
-    AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, MetadataRecord,
-    RemoveAccessControlEntryRecord, Str,
+    AccessControlEntryRecord, ClientQuotaRecord, MetadataRecord, RemoveAccessControlEntryRecord,
+    Str,
 };
 use security::acl::{Acl, Resource};
-use security::quota::{Entity, Kind, Rate};
+use security::quota::Rate;
 use security::sasl::scram::{Credential, Hash};
 use types::Uuid;
 
@@ -49,13 +49,7 @@ pub(super) fn quota(
     record: &ClientQuotaRecord,
     draft: &mut Draft,
 ) -> Result<(), String> {
-    let entity = Entity::from_parts(
-        record
-            .entity
-            .iter()
-            .map(|it| (&it.entity_type, &it.entity_name)),
-    )?;
-    let kind = Kind::of(&entity, &record.key)?;
+    let (entity, kind) = metadata::quota_of(record)?;
     let (key, rate) = (
         quota_key(&entity, kind),
         Rate::new(record.value).filter(|_| !record.remove),
@@ -136,14 +130,9 @@ pub(super) fn lift_lockouts<'a>(
         _ => ResourceType::Topic,
     };
     for name in &names {
-        let settings = image.configs(&ConfigResource::new(resource_type, (*name).clone()));
-        if settings.get(SEALED_BY).is_some() {
-            draft.push(MetadataRecord::from(ConfigRecord {
-                resource_type: resource_type.number(),
-                resource_name: (*name).clone(),
-                name: Str::from_static(SEALED_BY),
-                value: None,
-            }));
+        let sealed = ConfigResource::new(resource_type, (*name).clone());
+        if image.configs(&sealed).get(SEALED_BY).is_some() {
+            draft.push(sealed.record(Str::from_static(SEALED_BY), None));
         }
     }
     let acls = image.security().acls.iter();

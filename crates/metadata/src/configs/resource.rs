@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use protocol::Str;
+use protocol::{ConfigRecord, MetadataRecord, Str};
 
 /// The numbers are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,6 +55,17 @@ impl ConfigResource {
             resource_type,
             name: name.into(),
         }
+    }
+
+    /// The record that changes one of its settings. `None` removes the setting.
+    #[must_use]
+    pub fn record(&self, key: Str, value: Option<Str>) -> MetadataRecord {
+        MetadataRecord::from(ConfigRecord {
+            resource_type: self.resource_type.number(),
+            resource_name: self.name.clone(),
+            name: key,
+            value,
+        })
     }
 }
 

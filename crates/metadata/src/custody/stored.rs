@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use protocol::ottla_custody_record::{CustodyDoubt, CustodyWriter};
-use protocol::{ConfigRecord, MetadataRecord, OttlaCustodyRecord, Str};
+use protocol::{MetadataRecord, OttlaCustodyRecord, Str};
 use types::{NextOffset, Uuid};
 
 use super::{Custody, Doubt};
@@ -49,13 +49,8 @@ impl Image {
         let set = new.iter().filter(|(key, it)| old.get(*key) != Some(it));
         let settings = (removed.map(|key| (key, None)))
             .chain(set.map(|(key, value)| (key, Some(value.clone()))))
-            .map(|(key, value)| ConfigRecord {
-                resource_type: ResourceType::Broker.number(),
-                resource_name: Str::from_static(RESOURCE),
-                name: key.clone(),
-                value,
-            });
-        record.into_iter().chain(settings.map(Into::into)).collect()
+            .map(|(key, value)| resource().record(key.clone(), value));
+        record.into_iter().chain(settings).collect()
     }
 
     /// The custody's part of a snapshot. Below the level, the settings have it.

@@ -61,17 +61,12 @@ pub(crate) fn encode(start: Offset, gaps_to: NextOffset) -> Bytes {
     if gaps_to > NextOffset(0) {
         let _ = write!(body, " {gaps_to}"); // Writing to a String cannot fail.
     }
-    let crc = records::crc32c(body.as_bytes());
-    Bytes::from(format!("{body} crc {crc:08x}\n"))
+    Bytes::from(super::checked_line(&body))
 }
 
 /// Returns `None` if the content is damaged.
 pub(crate) fn decode(bytes: &[u8]) -> Option<(Offset, NextOffset)> {
-    let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
-    let (body, crc) = text.rsplit_once(" crc ")?;
-    if u32::from_str_radix(crc, 16).ok()? != records::crc32c(body.as_bytes()) {
-        return None;
-    }
+    let body = super::body_of_line(bytes)?;
     let body = body.strip_prefix(MAGIC)?.strip_prefix(' ')?;
     let (start, gaps_to) = body.split_once(' ').unwrap_or((body, "0"));
     let (start, gaps_to) = (start.parse().ok()?, gaps_to.parse().ok()?);

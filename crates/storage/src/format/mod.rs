@@ -44,3 +44,15 @@ pub mod producer_snapshot;
 fn entries<const N: usize>(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.as_chunks::<N>().0.iter().map(<[u8; N]>::as_slice)
 }
+
+/// The content of a file that is one line of text, with its checksum.
+fn checked_line(body: &str) -> String {
+    format!("{body} crc {:08x}\n", records::crc32c(body.as_bytes()))
+}
+
+/// The body of a [`checked_line`], or `None` if it is damaged.
+fn body_of_line(bytes: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
+    let (body, crc) = text.rsplit_once(" crc ")?;
+    (u32::from_str_radix(crc, 16).ok()? == records::crc32c(body.as_bytes())).then_some(body)
+}

@@ -436,17 +436,13 @@ impl CleanMarker {
             self.unstable,
             self.claims
         );
-        format!("{body} crc {:08x}\n", records::crc32c(body.as_bytes()))
+        super::checked_line(&body)
     }
 
     /// Returns `None` if the content is damaged. Then the log counts as not closed cleanly.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<CleanMarker> {
-        let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
-        let (body, crc) = text.rsplit_once(" crc ")?;
-        if u32::from_str_radix(crc, 16).ok()? != records::crc32c(body.as_bytes()) {
-            return None;
-        }
+        let body = super::body_of_line(bytes)?;
         let mut words = body.strip_prefix("ottla-clean 3 end ")?.split(' ');
         let words = &mut words;
         let mark = Mark {

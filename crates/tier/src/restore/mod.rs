@@ -18,10 +18,8 @@ mod unproven;
 use metadata::configs::resolve::family;
 use metadata::configs::runtime;
 use metadata::topic::DIRECTORY_UNASSIGNED;
-use metadata::{Image, ImageError, ResourceType, names};
-use protocol::{
-    AbortTransactionRecord, ConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
-};
+use metadata::{ConfigResource, Image, ImageError, ResourceType, names};
+use protocol::{AbortTransactionRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord};
 use types::{BrokerId, ClusterId, Uuid};
 
 pub use self::unproven::Unproven;
@@ -112,14 +110,9 @@ pub fn keep_defaults(
         now.or(usual.get(key).map(String::as_str)) != Some(value)
             && runtime::refusal(key, value).is_none()
     });
+    let all = ConfigResource::new(ResourceType::Broker, "");
     for (key, value) in &defaults {
-        let record = ConfigRecord {
-            resource_type: ResourceType::Broker.number(),
-            resource_name: "".into(),
-            name: key.as_str().into(),
-            value: Some(value.as_str().into()),
-        };
-        image.apply(&record.into())?;
+        image.apply(&all.record(key.as_str().into(), Some(value.as_str().into())))?;
     }
     Ok(defaults)
 }

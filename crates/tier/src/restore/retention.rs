@@ -1,8 +1,7 @@
 //! Keeps retention from deleting what was just restored. Records age while their cluster is down, and the oldest
 //! ones of a topic are always about to expire.
 
-use metadata::{Image, ImageError, ResourceType, TopicImage};
-use protocol::ConfigRecord;
+use metadata::{ConfigResource, Image, ImageError, ResourceType, TopicImage};
 use types::Wall;
 
 /// An operator gets this time to look at the restored records.
@@ -77,13 +76,8 @@ pub fn lift_limits(
             .into_iter()
             .chain([(key, -1)])
         {
-            let record = ConfigRecord {
-                resource_type: ResourceType::Topic.number(),
-                resource_name: topic.name.clone(),
-                name: name.into(),
-                value: Some(value.to_string().into()),
-            };
-            image.apply(&record.into())?;
+            let resource = ConfigResource::new(ResourceType::Topic, topic.name.clone());
+            image.apply(&resource.record(name.into(), Some(value.to_string().into())))?;
         }
         lifted.push((key, limit));
     }

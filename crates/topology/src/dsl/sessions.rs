@@ -353,13 +353,8 @@ impl<K: Data, A: Data> Operator<K, A> {
 
     /// A closed session is not found, whether or not a commit has deleted it.
     fn get(&self, cx: &Cx<'_>, window: &Windowed<K>) -> Result<Option<(A, i64)>, Fault> {
-        let Windowing {
-            id,
-            store,
-            close_time,
-            ..
-        } = &self.common;
-        if window.end <= cx.slot(*close_time) {
+        let Windowing { id, store, .. } = &self.common;
+        if window.end <= cx.slot(self.common.close_time) {
             return Ok(None);
         }
         let key = store.keys.write(&window.key)?;

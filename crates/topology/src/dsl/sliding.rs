@@ -224,17 +224,9 @@ impl<K: Data, A: Data> Operator<K, A> {
 
     /// An expired window is not found, whether or not a commit has deleted it.
     fn get(&self, cx: &Cx<'_>, window: &Windowed<K>) -> Result<Option<(A, i64)>, Fault> {
-        let Windowing {
-            id,
-            store,
-            close_time,
-            ..
-        } = &self.common;
-        if window.end
-            < self
-                .layout
-                .first_kept(cx.slot(*close_time).saturating_add(self.grace))
-        {
+        let Windowing { id, store, .. } = &self.common;
+        let time = cx.slot(self.common.close_time).saturating_add(self.grace);
+        if window.end < self.layout.first_kept(time) {
             return Ok(None);
         }
         let key = store.keys.write(&window.key)?;
