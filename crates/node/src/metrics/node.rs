@@ -152,7 +152,7 @@ fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
         "ottla_journal_ends_in_doubt",
         "1 if the journal was damaged, missing or outdated when the node started.",
     )
-    .of(&rows, |it| u8::from(it.journal.has_ends_in_doubt));
+    .of(&rows, |it| u8::from(it.journal.has_uncertain_ends));
     text.gauge(
         "ottla_journal_failing",
         "1 while the journal cannot be written, or its disk is not there.",

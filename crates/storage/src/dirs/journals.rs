@@ -41,11 +41,11 @@ impl<D: Disk> Logs<D> {
     }
 
     /// Whether a log may lack the newest records that it had synced. Ask before any log is opened.
-    pub async fn has_ends_in_doubt(&self) -> bool {
+    pub async fn has_uncertain_ends(&self) -> bool {
         for (dir, journal) in self.placement().dirs().iter().zip(self.journals.iter()) {
-            // After an error, a later attempt can find a doubt.
+            // After an error, a later attempt can find uncertain ends.
             if dir.is_online()
-                && (journal.load(&self.disk).await.is_err() || journal.has_ends_in_doubt())
+                && (journal.load(&self.disk).await.is_err() || journal.has_uncertain_ends())
             {
                 return true;
             }
@@ -55,9 +55,9 @@ impl<D: Disk> Logs<D> {
 
     /// The controller has compared the logs with those of other replicas. If a note stays, the next
     /// start has them compared again.
-    pub async fn forget_doubts(&self) {
+    pub async fn forget_uncertain_ends(&self) {
         for journal in self.journals.iter() {
-            if journal.has_ends_in_doubt() {
+            if journal.has_uncertain_ends() {
                 let _ = files::remove(&self.disk, &journal.dir().join(ENDS_IN_DOUBT)).await;
             }
         }

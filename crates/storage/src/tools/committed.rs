@@ -14,7 +14,7 @@ pub struct Committed {
     open: BTreeMap<ProducerId, Vec<(Offset, u64)>>,
     committed: BTreeSet<Offset>,
     /// The records whose marker may have been in a damaged place.
-    in_doubt: u64,
+    before_damage: u64,
     is_selected: bool,
 }
 
@@ -25,7 +25,7 @@ impl Committed {
             | Row::Batch(BatchRow {
                 is_valid: false, ..
             }) => {
-                self.in_doubt = self.undecided();
+                self.before_damage = self.undecided();
                 self.open.clear();
             }
             Row::Batch(BatchRow {
@@ -49,7 +49,7 @@ impl Committed {
     /// The number of records whose outcome the rows do not show.
     #[must_use]
     pub fn undecided(&self) -> u64 {
-        self.in_doubt + self.open.values().flatten().map(|it| it.1).sum::<u64>()
+        self.before_damage + self.open.values().flatten().map(|it| it.1).sum::<u64>()
     }
 
     /// Damage is always selected.

@@ -22,7 +22,7 @@ const JUMP_MS_MIN: i64 = 100;
 /// A shorter gap between two processes counts as time that has passed.
 const DOWNTIME_MS_MAX: i64 = 3_600_000;
 /// For so long, a longer gap counts as a jump.
-const DOWNTIME_DOUBT_MS: i64 = 3_600_000;
+const DOWNTIME_LIFETIME_MS: i64 = 3_600_000;
 /// With so many, the stored form fits into a sector.
 const JUMPS_MAX: usize = 16;
 const STORED_BYTES: usize = 12 + 24 * JUMPS_MAX;
@@ -45,7 +45,7 @@ struct Jump {
     /// On the monotonic clock. It is negative for a jump that an earlier process has seen.
     at_ms: i64,
     /// It lengthens no limit for longer than this.
-    doubt_ms: i64,
+    lifetime_ms: i64,
 }
 
 impl ClockJumps {
@@ -92,7 +92,7 @@ impl State {
         if self.is_off {
             return 0;
         }
-        let counts = |it: &&Jump| now_ms.saturating_sub(it.at_ms) <= limit_ms.min(it.doubt_ms);
+        let counts = |it: &&Jump| now_ms.saturating_sub(it.at_ms) <= limit_ms.min(it.lifetime_ms);
         (self.jumps.iter().filter(counts)).fold(0, |sum, it| sum.saturating_add(it.ms))
     }
 
@@ -111,12 +111,12 @@ impl State {
         now_ms
     }
 
-    fn add(&mut self, ms: i64, at_ms: i64, doubt_ms: i64) {
-        (self.jumps).retain(|it| at_ms.saturating_sub(it.at_ms) <= it.doubt_ms);
+    fn add(&mut self, ms: i64, at_ms: i64, lifetime_ms: i64) {
+        (self.jumps).retain(|it| at_ms.saturating_sub(it.at_ms) <= it.lifetime_ms);
         self.jumps.push(Jump {
             ms,
             at_ms,
-            doubt_ms,
+            lifetime_ms,
         });
         if self.jumps.len() > JUMPS_MAX {
             // The jump that is nearest to the next one joins it, and so counts a little longer.
@@ -125,7 +125,7 @@ impl State {
             let earlier = self.jumps.remove(at);
             let later = &mut self.jumps[at];
             later.ms = later.ms.saturating_add(earlier.ms);
-            later.doubt_ms = later.doubt_ms.max(earlier.doubt_ms);
+            later.lifetime_ms = later.lifetime_ms.max(earlier.lifetime_ms);
         }
     }
 
@@ -139,14 +139,14 @@ impl State {
         }
     }
 
-    /// The wall clock; for each jump its size, its age and its `doubt_ms`; zeros; a checksum.
+    /// The wall clock; for each jump its size, its age and its `lifetime_ms`; zeros; a checksum.
     fn encode(&mut self, now: Now) -> Bytes {
         let (now_ms, mut bytes) = (self.observe(now), Vec::with_capacity(STORED_BYTES));
         bytes.put_i64(now.wall.0);
         for jump in &self.jumps {
             bytes.put_i64(jump.ms);
             bytes.put_i64(now_ms.saturating_sub(jump.at_ms));
-            bytes.put_i64(jump.doubt_ms);
+            bytes.put_i64(jump.lifetime_ms);
         }
         bytes.resize(STORED_BYTES - 4, 0);
         bytes.put_u32(records::crc32c(&bytes));
@@ -167,14 +167,14 @@ impl State {
             _ => 0,
         };
         while body.has_remaining() {
-            let [ms, age_ms, doubt_ms] = [(); 3].map(|()| body.get_i64());
+            let [ms, age_ms, lifetime_ms] = [(); 3].map(|()| body.get_i64());
             let at_ms = now_ms.saturating_sub(age_ms.saturating_add(passed_ms));
             if ms > 0 {
-                self.add(ms, at_ms, doubt_ms);
+                self.add(ms, at_ms, lifetime_ms);
             }
         }
         if gap_ms > DOWNTIME_MS_MAX {
-            self.add(gap_ms, now_ms, DOWNTIME_DOUBT_MS);
+            self.add(gap_ms, now_ms, DOWNTIME_LIFETIME_MS);
         }
         self.cancel(gap_ms.saturating_neg());
     }
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_remembers_jumps_and_doubts_a_long_gap_for_an_hour() {
+    fn a_restart_remembers_jumps_and_distrusts_a_long_gap_for_an_hour() {
         let last = 2 * DAY + YEAR;
         let stored = after_a_jump_on_the_first_day().encode(at(2 * DAY, last));
         let leads = |wall, stored: &[u8]| {

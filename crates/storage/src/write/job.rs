@@ -609,9 +609,9 @@ impl<D: Disk> Syncing<D> {
         Ok(())
     }
 
-    /// Takes a second round trip, and leaves recovery no doubt: what a claim names was durable, and
-    /// everything else was not acknowledged. A node cannot start with a doubt about its metadata,
-    /// and a claim that lacks digests could not resolve one. After the first sync of a segment, a
+    /// Takes a second round trip, and leaves recovery nothing to guess: what a claim names was durable,
+    /// and everything else was not acknowledged. A node cannot start with uncertain metadata, and a
+    /// claim that lacks digests could not decide the question. After the first sync of a segment, a
     /// deleted file would look like one that a crash has taken. That sync needs the directory anyway.
     async fn sync_before_claim(&mut self, kind: SyncKind) -> Result<(), Failure> {
         let data = self.data.clone().expect("a claim is about a file");

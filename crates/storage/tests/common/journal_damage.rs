@@ -21,7 +21,7 @@ pub enum Start {
 
 pub fn start(disk: &MemDisk) -> Start {
     let mut node = Node::start(disk.clone());
-    let is_in_doubt = now(node.logs.has_ends_in_doubt());
+    let is_in_doubt = now(node.logs.has_uncertain_ends());
     let end = match node.try_open(0) {
         Ok(log) => log.log_end_offset(),
         Err(StorageError::Damaged { .. }) => return Start::Refused,
@@ -81,7 +81,7 @@ pub fn damage_to_the_newest_group_leaves_a_doubt() {
         // The journal is gone, and the controller has not heard of the doubt.
         assert_eq!(start(&disk), Start::InDoubt(NextOffset(2)));
         let node = Node::start(disk.clone());
-        now(node.logs.forget_doubts());
+        now(node.logs.forget_uncertain_ends());
         assert_eq!(start(&disk), Start::Sure(NextOffset(2)));
     }
 }
@@ -92,7 +92,7 @@ pub type Outcome = Option<(i64, Vec<(i64, i64)>)>;
 /// Also reads each record that is not reported as damaged.
 pub fn outcomes<const N: usize>(disk: &MemDisk) -> [Outcome; N] {
     let mut node = Node::start(disk.clone());
-    assert!(now(node.logs.has_ends_in_doubt()));
+    assert!(now(node.logs.has_uncertain_ends()));
     let outcomes = std::array::from_fn(|partition| {
         let identity = LogIdentity {
             partition: PartitionIndex(partition as i32),

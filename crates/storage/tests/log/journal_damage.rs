@@ -196,7 +196,7 @@ fn batches_beyond_the_memory_of_a_start_are_read_again_and_repaired() {
     let open = |harm: usize, blocks: &[usize]| {
         let disk = node.lose_power();
         let logs = Logs::new(disk.clone(), "/data".into(), 1000).recovering_within(500);
-        assert!(!now(logs.has_ends_in_doubt()));
+        assert!(!now(logs.has_uncertain_ends()));
         for block in blocks {
             checks::HARMS[harm](&disk, &journals(&disk)[0], block * BLOCK);
         }

@@ -99,7 +99,7 @@ fn assert_held(disk: &MemDisk, cause: &str) {
     now(accept_losses(disk, "/data".as_ref(), &[common::dir()])).unwrap();
     for _ in 0..2 {
         let mut node = start(disk);
-        assert!(now(node.logs.has_ends_in_doubt()));
+        assert!(now(node.logs.has_uncertain_ends()));
         let mut log = node.try_open(0).unwrap();
         (0..2).for_each(|_| _ = commit(&mut node, &mut log));
         assert!(!troubles(&node).contains("stay closed"));
@@ -148,7 +148,11 @@ fn no_crash_makes_either_disk_look_outdated() {
         node.pass_ms(ms);
         for _ in 0..2 {
             let again = start(&node.disk.copy());
-            assert!(!now(again.logs.has_ends_in_doubt()), "{}", troubles(&again));
+            assert!(
+                !now(again.logs.has_uncertain_ends()),
+                "{}",
+                troubles(&again)
+            );
             commit(&mut node, &mut log);
         }
     }
@@ -192,7 +196,7 @@ fn a_node_runs_without_a_disk_that_no_log_needs() {
         let mut log = node.open(0, &mut Story::default());
         assert!(!commit(&mut node, &mut log));
         assert!(troubles(&node).contains(advice), "{}", troubles(&node));
-        assert!(!now(node.logs.has_ends_in_doubt()));
+        assert!(!now(node.logs.has_uncertain_ends()));
         assert_eq!(disk.names(MOUNT_POINT.as_ref()), before);
     };
     runs_without(&stopped.copy(), 2, "mount the right disk");

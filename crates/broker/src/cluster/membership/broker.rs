@@ -69,7 +69,7 @@ impl<E: Env> Lifecycle<E> {
             let uncertain_ends = async {
                 if request.ottla_ends_in_doubt {
                     are_logs_compared(&cluster, epoch).await;
-                    shards.logs.forget_doubts().await;
+                    shards.logs.forget_uncertain_ends().await;
                 }
                 std::future::pending::<()>().await;
             };
@@ -132,7 +132,7 @@ impl<E: Env> Lifecycle<E> {
             previous_broker_epoch: clean_stop::load(env.disk(), &config.log_dir)
                 .await
                 .unwrap_or(-1),
-            ottla_ends_in_doubt: self.shards.logs.has_ends_in_doubt().await,
+            ottla_ends_in_doubt: self.shards.logs.has_uncertain_ends().await,
             ..Default::default()
         }
     }

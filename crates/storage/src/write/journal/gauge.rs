@@ -31,7 +31,7 @@ pub struct Sample {
     /// The largest sync that goes to the journal, if a client waits.
     pub entry_bytes_max: u32,
     /// Whether the logs could lack their newest records when the node started.
-    pub has_ends_in_doubt: bool,
+    pub has_uncertain_ends: bool,
     /// Whether it cannot be written, or its disk is not there.
     pub is_failing: bool,
     /// Whether the logs do without it, because its disk is slow.
@@ -82,7 +82,7 @@ impl Journal {
             journal_bytes: gauge.journal_bytes.load(Relaxed),
             delayed_bytes: gauge.delayed_bytes.load(Relaxed),
             entry_bytes_max: gauge.awaited_bytes.load(Relaxed),
-            has_ends_in_doubt: state.has_ends_in_doubt,
+            has_uncertain_ends: state.has_uncertain_ends,
             is_failing: self.home.fault().is_some()
                 || matches!(state.bypass, Some(Bypass::Failing(_))),
             is_slow: state.bypass == Some(Bypass::Slow),

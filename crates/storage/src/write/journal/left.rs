@@ -64,8 +64,8 @@ impl Journal {
         !self.state.lock().held.is_empty()
     }
 
-    pub(crate) fn has_ends_in_doubt(&self) -> bool {
-        self.state.lock().has_ends_in_doubt
+    pub(crate) fn has_uncertain_ends(&self) -> bool {
+        self.state.lock().has_uncertain_ends
     }
 
     /// Keeps the entries of these logs, although their directories are absent. The names are the short ones of
@@ -178,7 +178,7 @@ impl Journal {
         });
         let mut state = self.state.lock();
         (state.old_files, state.old_entries) = (files, by_log);
-        state.has_ends_in_doubt = names.contains(ENDS_IN_DOUBT) || !verdict.new.is_empty();
+        state.has_uncertain_ends = names.contains(ENDS_IN_DOUBT) || !verdict.new.is_empty();
         state.has_holes = !losses.is_empty();
         state.has_owner = names.contains(META_PROPERTIES);
         state.generation = link.map_or(0, |(link, _)| link.generation);

@@ -41,7 +41,7 @@ const NAMES_MAX: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     /// The newest group is damaged, and may never have been durable.
-    InDoubt,
+    UncertainEnd,
     Damaged,
     Unreadable,
     Missing,
@@ -107,7 +107,7 @@ pub async fn accept_losses<D: Disk>(
     let is_held = |dir: &&PathBuf| dir.parent() == Some(log_dir) && journal.holds(dir);
     let held = Vec::from_iter(logs.iter().filter(is_held));
     if !held.is_empty() {
-        note_doubt(disk, log_dir).await?;
+        note_uncertain_ends(disk, log_dir).await?;
     }
     for dir in held {
         release(disk, dir).await?;
@@ -180,7 +180,7 @@ impl Journal {
         let is_complete = unknown.is_none() && noted.is_subset(needed);
         let may_write = self.home.user != User::Check;
         if may_write && !new.is_empty() {
-            note_doubt(disk, self.dir()).await?;
+            note_uncertain_ends(disk, self.dir()).await?;
         }
         let examine = async |name: &String| {
             let dir = self.dir().join(name);
@@ -232,7 +232,7 @@ impl Journal {
     fn report(&self, verdict: &Verdict) {
         for loss in &verdict.new {
             match loss.cause {
-                Cause::InDoubt => {
+                Cause::UncertainEnd => {
                     tracing::error!(
                         event = "journal_in_doubt",
                         "{loss}; in a cluster, the replicas compare their logs"
@@ -261,12 +261,12 @@ impl Journal {
 impl Loss {
     /// What the journal in `path` lacks.
     pub(super) fn of(path: &Path, reading: &Reading) -> Option<Loss> {
-        let in_doubt = (reading.end == End::InDoubt).then_some(Cause::InDoubt);
+        let uncertain = (reading.end == End::Uncertain).then_some(Cause::UncertainEnd);
         let gone = reading.entries.iter().filter(|(_, it)| it.is_lost());
         let later = |from: usize| reading.entries[from..].iter().map(|it| it.0.name.clone());
         Some(Loss {
             path: path.into(),
-            cause: reading.cause.or(in_doubt)?,
+            cause: reading.cause.or(uncertain)?,
             hit: gone.map(|it| it.0.name.clone()).collect(),
             ending_later: reading.last_hole.map(|from| later(from).collect()),
         })
@@ -299,7 +299,7 @@ impl std::fmt::Display for Loss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let path = self.path.display();
         match self.cause {
-            Cause::InDoubt => write!(
+            Cause::UncertainEnd => write!(
                 f,
                 "the last write to the journal {path} is damaged: either a power loss has interrupted it, \
                  or the logs lack acknowledged records"
@@ -336,8 +336,8 @@ fn some(logs: &BTreeSet<String>) -> String {
     }
 }
 
-/// The file outlasts the journal, so that another crash does not end the doubt.
-async fn note_doubt<D: Disk>(disk: &D, log_dir: &Path) -> Result<(), StorageError> {
+/// The file outlasts the journal, so that another crash does not make the ends look certain.
+async fn note_uncertain_ends<D: Disk>(disk: &D, log_dir: &Path) -> Result<(), StorageError> {
     create(disk, log_dir, ENDS_IN_DOUBT).await
 }
 

@@ -127,7 +127,7 @@ struct State {
     /// Another log directory is newer, and has this [generation](crate::dirs::generations).
     older_than: Option<(PathBuf, u64)>,
     /// At the start, any log could lack the newest records that an earlier process had synced.
-    has_ends_in_doubt: bool,
+    has_uncertain_ends: bool,
     /// Entries can be missing between those of a log.
     has_holes: bool,
     /// The losses that this start was the first to find.

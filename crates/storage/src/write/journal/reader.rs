@@ -41,7 +41,7 @@ pub(super) enum End {
     Torn,
     /// The next group is damaged. A power loss can do that to an unfinished write, but the group may
     /// also have been durable.
-    InDoubt,
+    Uncertain,
 }
 
 /// What a journal has, and what it lacks.
@@ -405,8 +405,8 @@ impl Content {
         if places.map(has_older).max()? {
             return Some(end);
         }
-        sometimes!(Rare: "the newest group of a journal is in doubt");
-        Some(End::InDoubt)
+        sometimes!(Rare: "the newest group of a journal is uncertain");
+        Some(End::Uncertain)
     }
 }
 

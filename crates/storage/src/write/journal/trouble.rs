@@ -33,7 +33,7 @@ impl Journal {
         for loss in state
             .new_losses
             .iter()
-            .filter(|it| it.cause == Cause::InDoubt)
+            .filter(|it| it.cause == Cause::UncertainEnd)
         {
             let next = "check the disk, and whether the topics have the records from just before the \
                         crash; a restart of the node ends this finding";
