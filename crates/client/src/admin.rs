@@ -147,6 +147,17 @@ impl<E: Env> Admin<E> {
             .call_any(Repeat::Always, deadline, build, check)
             .await
     }
+
+    /// Sends a request that is the same in all versions to any broker. `check` finds the error of the response.
+    async fn ask<R: protocol::Request>(
+        &mut self,
+        repeat: Repeat,
+        request: R,
+        check: fn(&R::Response) -> Result<()>,
+    ) -> Result<R::Response> {
+        let (deadline, build) = (self.deadline(), |_| request.clone());
+        self.cluster.call_any(repeat, deadline, build, check).await
+    }
 }
 
 /// The broker could not reach the controller, so nothing was done.

@@ -365,10 +365,7 @@ impl<E: Env> Cluster<E> {
         deadline: Mono,
         build: impl Fn(i16) -> R + Send + Sync,
         check: impl Fn(&R::Response) -> Result<()> + Send + Sync,
-    ) -> Result<R::Response>
-    where
-        R::Response: Send,
-    {
+    ) -> Result<R::Response> {
         let mut backoff = Backoff::new(deadline);
         loop {
             let connection = self.any(deadline).await;
@@ -404,10 +401,7 @@ impl<E: Env> Cluster<E> {
         deadline: Mono,
         build: impl Fn(i16) -> R + Send + Sync,
         check: impl Fn(&R::Response) -> Result<()> + Send + Sync,
-    ) -> Result<R::Response>
-    where
-        R::Response: Send,
-    {
+    ) -> Result<R::Response> {
         let mut backoff = Backoff::new(deadline);
         loop {
             let connection = self.node(Lane::Main, node, deadline).await;
@@ -434,10 +428,7 @@ impl<E: Env> Cluster<E> {
         deadline: Mono,
         build: impl Fn(i16) -> R + Send + Sync,
         check: impl Fn(&R::Response) -> Result<()> + Send + Sync,
-    ) -> Result<R::Response>
-    where
-        R::Response: Send,
-    {
+    ) -> Result<R::Response> {
         let mut backoff = Backoff::new(deadline);
         loop {
             let connection = self.coordinator(kind, key, Lane::Main, deadline).await;
@@ -571,8 +562,7 @@ impl<E: Env> Cluster<E> {
         >,
     ) -> BTreeMap<TopicPartition, Result<O>>
     where
-        R: Request + Send,
-        R::Response: Send,
+        R: Request,
         I: Clone + Send,
         O: Send,
     {

@@ -118,7 +118,7 @@ impl Nodes {
 }
 
 /// Sends a request for which the admin client has no method. It is repeated only if it had no effect.
-pub(super) async fn call<R: Request<Response: Send> + Clone + Sync>(
+pub(super) async fn call<R: Request>(
     admin: &mut Admin<TokioEnv>,
     request: R,
     check: fn(&R::Response) -> client::Result<()>,

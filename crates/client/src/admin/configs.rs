@@ -90,7 +90,6 @@ impl<E: Env> Admin<E> {
     ) -> Result<Vec<(Resource, Result<Vec<ConfigEntry>>)>> {
         let mut described = Vec::new();
         for (node, resources) in self.by_node(resources.iter().cloned()).await? {
-            let deadline = self.deadline();
             let build = |version| DescribeConfigsRequest {
                 resources: resources
                     .iter()
@@ -104,20 +103,7 @@ impl<E: Env> Admin<E> {
                 include_documentation: include_documentation && version >= 3,
             };
             let check = |_: &protocol::DescribeConfigsResponse| Ok(());
-            let answer = match node {
-                Some(node) => {
-                    let call = self
-                        .cluster
-                        .call_node(node, Repeat::Always, deadline, build, check);
-                    call.await?
-                }
-                None => {
-                    let call = self
-                        .cluster
-                        .call_any(Repeat::Always, deadline, build, check);
-                    call.await?
-                }
-            };
+            let answer = self.ask_node(node, Repeat::Always, build, check).await?;
             for result in answer.results {
                 let asked = resources.iter().find(|r| {
                     r.kind as i8 == result.resource_type && r.name == result.resource_name
@@ -142,7 +128,6 @@ impl<E: Env> Admin<E> {
         let mut altered = Vec::new();
         let resources = changes.iter().map(|(resource, _)| resource.clone());
         for (node, resources) in self.by_node(resources).await? {
-            let deadline = self.deadline();
             let wanted: Vec<AlterConfigsResource> = changes
                 .iter()
                 .filter(|(resource, _)| resources.contains(resource))
@@ -161,16 +146,7 @@ impl<E: Env> Admin<E> {
             let check = |r: &protocol::IncrementalAlterConfigsResponse| {
                 controller_moved(r.responses.iter().map(|t| t.error_code))
             };
-            let answer = match node {
-                Some(node) => {
-                    let call = self.cluster.call_node(node, repeat, deadline, build, check);
-                    call.await?
-                }
-                None => {
-                    let call = self.cluster.call_any(repeat, deadline, build, check);
-                    call.await?
-                }
-            };
+            let answer = self.ask_node(node, repeat, build, check).await?;
             for result in answer.responses {
                 let asked = resources.iter().find(|r| {
                     r.kind as i8 == result.resource_type && r.name == result.resource_name
@@ -181,6 +157,21 @@ impl<E: Env> Admin<E> {
             }
         }
         Ok(altered)
+    }
+
+    /// Without a node, it asks any.
+    async fn ask_node<R: protocol::Request>(
+        &mut self,
+        node: Option<i32>,
+        repeat: Repeat,
+        build: impl Fn(i16) -> R + Send + Sync,
+        check: fn(&R::Response) -> Result<()>,
+    ) -> Result<R::Response> {
+        let (deadline, cluster) = (self.deadline(), &mut self.cluster);
+        match node {
+            Some(id) => cluster.call_node(id, repeat, deadline, build, check).await,
+            None => cluster.call_any(repeat, deadline, build, check).await,
+        }
     }
 
     /// Groups resources by the broker that must answer.

@@ -6,10 +6,7 @@ use std::ops::Range;
 use env::Env;
 use protocol::ottla_repair_objects_request::{PartitionToRepair, SkippedOffsets};
 use protocol::ottla_repair_objects_response::RepairedPartition;
-use protocol::{
-    OttlaAlterBucketRequest, OttlaAlterBucketResponse, OttlaRepairObjectsRequest,
-    OttlaRepairObjectsResponse,
-};
+use protocol::{OttlaAlterBucketRequest, OttlaRepairObjectsRequest, OttlaRepairObjectsResponse};
 
 use super::Admin;
 use crate::cluster::{PerPartition, Repeat};
@@ -31,14 +28,10 @@ impl<E: Env> Admin<E> {
     /// Gives the controller a command about the bucket, and returns the number of the last flush. To repeat one does no harm.
     #[doc(hidden)]
     pub async fn alter_bucket(&mut self, action: i8) -> Result<i64> {
-        let deadline = self.deadline();
-        let build = |_| OttlaAlterBucketRequest { action };
-        let check = |it: &OttlaAlterBucketResponse| {
+        let request = OttlaAlterBucketRequest { action };
+        let response = self.ask(Repeat::Always, request, |it| {
             Error::check(it.error_code, it.error_message.as_deref())
-        };
-        let response = self
-            .cluster
-            .call_any(Repeat::Always, deadline, build, check);
+        });
         Ok(response.await.map_err(explained)?.flushes_asked)
     }
 

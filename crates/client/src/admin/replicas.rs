@@ -56,23 +56,19 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// No broker answers, or there is no active controller.
     pub async fn describe_quorum(&mut self) -> Result<Quorum> {
-        let deadline = self.deadline();
-        let build = |_| DescribeQuorumRequest {
+        let request = DescribeQuorumRequest {
             topics: vec![TopicData {
                 topic_name: Str::from("__cluster_metadata"),
                 partitions: vec![PartitionData { partition_index: 0 }],
             }],
         };
-        let check = |r: &protocol::DescribeQuorumResponse| {
+        let call = self.ask(Repeat::Always, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())?;
             let partition = r.topics.iter().flat_map(|topic| &topic.partitions).next();
             partition.map_or(Ok(()), |p| {
                 Error::check(p.error_code, p.error_message.as_deref())
             })
-        };
-        let call = self
-            .cluster
-            .call_any(Repeat::Always, deadline, build, check);
+        });
         let response = call.await?;
         let listener = response
             .nodes
@@ -108,10 +104,9 @@ impl<E: Env> Admin<E> {
         host: &str,
         port: u16,
     ) -> Result<()> {
-        let (deadline, timeout_ms) = (self.deadline(), self.timeout_ms());
-        let build = |_| AddRaftVoterRequest {
+        let request = AddRaftVoterRequest {
             cluster_id: None,
-            timeout_ms,
+            timeout_ms: self.timeout_ms(),
             voter_id: observer.replica_id,
             voter_directory_id: observer.replica_directory_id,
             listeners: vec![Listener {
@@ -121,10 +116,9 @@ impl<E: Env> Admin<E> {
             }],
             ack_when_committed: true,
         };
-        let check = |r: &protocol::AddRaftVoterResponse| {
+        let call = self.ask(Repeat::WhenNotDone, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())
-        };
-        let call = (self.cluster).call_any(Repeat::WhenNotDone, deadline, build, check);
+        });
         call.await.map(|_| ())
     }
 
@@ -133,16 +127,14 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// No broker answers, or the active controller refuses.
     pub async fn remove_voter(&mut self, voter: &QuorumReplica) -> Result<()> {
-        let deadline = self.deadline();
-        let build = |_| RemoveRaftVoterRequest {
+        let request = RemoveRaftVoterRequest {
             cluster_id: None,
             voter_id: voter.replica_id,
             voter_directory_id: voter.replica_directory_id,
         };
-        let check = |r: &protocol::RemoveRaftVoterResponse| {
+        let call = self.ask(Repeat::WhenNotDone, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())
-        };
-        let call = (self.cluster).call_any(Repeat::WhenNotDone, deadline, build, check);
+        });
         call.await.map(|_| ())
     }
 
@@ -155,8 +147,6 @@ impl<E: Env> Admin<E> {
         &mut self,
         targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
     ) -> Result<BTreeMap<TopicPartition, Result<()>>> {
-        let deadline = self.deadline();
-        let timeout_ms = self.timeout_ms();
         let topics = by_topic(
             targets
                 .iter()
@@ -172,17 +162,14 @@ impl<E: Env> Admin<E> {
                 partitions: partitions.into_iter().map(partition).collect(),
             })
             .collect();
-        let build = |_| AlterPartitionReassignmentsRequest {
-            timeout_ms,
-            topics: topics.clone(),
+        let request = AlterPartitionReassignmentsRequest {
+            timeout_ms: self.timeout_ms(),
+            topics,
             ..Default::default()
         };
-        let check = |r: &protocol::AlterPartitionReassignmentsResponse| {
+        let call = self.ask(Repeat::Always, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())
-        };
-        let call = self
-            .cluster
-            .call_any(Repeat::Always, deadline, build, check);
+        });
         let mut results = BTreeMap::new();
         for topic in call.await?.responses {
             for p in topic.partitions {
@@ -198,18 +185,13 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// No broker answers.
     pub async fn list_reassignments(&mut self) -> Result<Vec<Reassignment>> {
-        let deadline = self.deadline();
-        let timeout_ms = self.timeout_ms();
-        let build = |_| ListPartitionReassignmentsRequest {
-            timeout_ms,
+        let request = ListPartitionReassignmentsRequest {
+            timeout_ms: self.timeout_ms(),
             topics: None,
         };
-        let check = |r: &protocol::ListPartitionReassignmentsResponse| {
+        let call = self.ask(Repeat::Always, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())
-        };
-        let call = self
-            .cluster
-            .call_any(Repeat::Always, deadline, build, check);
+        });
         let mut moves = Vec::new();
         for topic in call.await?.topics {
             for p in topic.partitions {
@@ -233,26 +215,22 @@ impl<E: Env> Admin<E> {
         levels: &[(&str, i16)],
         validate_only: bool,
     ) -> Result<()> {
-        let (deadline, timeout_ms) = (self.deadline(), self.timeout_ms());
         let update = |(name, level): &(&str, i16)| FeatureUpdateKey {
             feature: Str::from(*name),
             max_version_level: *level,
             ..Default::default()
         };
-        let build = |_| UpdateFeaturesRequest {
-            timeout_ms,
+        let request = UpdateFeaturesRequest {
+            timeout_ms: self.timeout_ms(),
             feature_updates: levels.iter().map(update).collect(),
             validate_only,
         };
-        let check = |r: &protocol::UpdateFeaturesResponse| {
+        let call = self.ask(Repeat::Always, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())?;
             r.results
                 .iter()
                 .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-        };
-        let call = self
-            .cluster
-            .call_any(Repeat::Always, deadline, build, check);
+        });
         call.await.map(|_| ())
     }
 
@@ -261,14 +239,10 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// No broker answers, or the broker is not registered.
     pub async fn unregister_broker(&mut self, broker_id: i32) -> Result<()> {
-        let deadline = self.deadline();
-        let build = |_| UnregisterBrokerRequest { broker_id };
-        let check = |r: &protocol::UnregisterBrokerResponse| {
+        let request = UnregisterBrokerRequest { broker_id };
+        let call = self.ask(Repeat::WhenNotDone, request, |r| {
             Error::check(r.error_code, r.error_message.as_deref())
-        };
-        let call = self
-            .cluster
-            .call_any(Repeat::WhenNotDone, deadline, build, check);
+        });
         call.await.map(|_| ())
     }
 }

@@ -12,7 +12,7 @@ use protocol::create_acls_request::AclCreation;
 use protocol::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     DeleteAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    DescribeUserScramCredentialsRequest, Request, Str,
+    DescribeUserScramCredentialsRequest, Str,
 };
 use rand_core::Rng;
 use security::Secret;
@@ -202,18 +202,6 @@ impl<E: Env> Admin<E> {
                 .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
         });
         asked.await.map(drop)
-    }
-
-    async fn ask<R: Request<Response: Send> + Sync>(
-        &mut self,
-        repeat: Repeat,
-        request: R,
-        check: fn(&R::Response) -> Result<()>,
-    ) -> Result<R::Response> {
-        let deadline = self.deadline();
-        self.cluster
-            .call_any(repeat, deadline, |_| request.clone(), check)
-            .await
     }
 }
 

@@ -128,21 +128,15 @@ impl<E: Env> Admin<E> {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<(Str, Result<CreatedTopic>)>> {
-        let deadline = self.deadline();
-        let timeout_ms = self.timeout_ms();
-        let topics: Vec<CreatableTopic> = topics.iter().map(creatable).collect();
-        let build = |_| CreateTopicsRequest {
-            topics: topics.clone(),
-            timeout_ms,
+        let request = CreateTopicsRequest {
+            topics: topics.iter().map(creatable).collect(),
+            timeout_ms: self.timeout_ms(),
             validate_only,
         };
-        let controller = |r: &protocol::CreateTopicsResponse| {
+        let call = self.ask(Repeat::WhenNotDone, request, |r| {
             controller_moved(r.topics.iter().map(|t| t.error_code))
-        };
-        let answer = self
-            .cluster
-            .call_any(Repeat::WhenNotDone, deadline, build, controller)
-            .await?;
+        });
+        let answer = call.await?;
         let result = |t: &protocol::create_topics_response::CreatableTopicResult| {
             let created = CreatedTopic {
                 id: t.topic_id,
@@ -233,31 +227,26 @@ impl<E: Env> Admin<E> {
         assignments: &[Vec<i32>],
         validate_only: bool,
     ) -> Result<()> {
-        let deadline = self.deadline();
-        let timeout_ms = self.timeout_ms();
         let assignment = |brokers: &Vec<i32>| CreatePartitionsAssignment {
             broker_ids: brokers.clone(),
         };
-        let build = |_| CreatePartitionsRequest {
+        let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic {
                 name: topic.clone(),
                 count,
                 assignments: (!assignments.is_empty())
                     .then(|| assignments.iter().map(assignment).collect()),
             }],
-            timeout_ms,
+            timeout_ms: self.timeout_ms(),
             validate_only,
         };
-        let check = |r: &protocol::CreatePartitionsResponse| match r.results.first() {
+        let call = self.ask(Repeat::WhenNotDone, request, |r| match r.results.first() {
             Some(result) => Error::check(result.error_code, result.error_message.as_deref()),
             None => Err(Error::protocol(
                 "the broker",
                 "the response does not contain the topic",
             )),
-        };
-        let call = self
-            .cluster
-            .call_any(Repeat::WhenNotDone, deadline, build, check);
+        });
         call.await.map(|_| ())
     }
 }

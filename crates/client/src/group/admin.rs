@@ -159,7 +159,7 @@ impl<E: Env> Admin<E> {
     }
 
     /// Sends a request that can be repeated to the coordinator. `error` finds the group's code and message.
-    pub(super) async fn ask_about<R: Request<Response: Send> + Clone + Sync>(
+    pub(super) async fn ask_about<R: Request>(
         &mut self,
         id: &Str,
         deadline: Mono,

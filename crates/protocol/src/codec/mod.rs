@@ -23,7 +23,7 @@ use std::fmt::Debug;
 use crate::api::ApiKey;
 
 /// A message of Kafka's protocol, or a record that has a schema.
-pub trait Message: Clone + Debug + Default + PartialEq {
+pub trait Message: Clone + Debug + Default + PartialEq + Send + Sync {
     /// For example `FetchRequest`.
     const NAME: &'static str;
     /// The first and the last version.

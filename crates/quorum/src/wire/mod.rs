@@ -32,7 +32,7 @@ pub struct Answered {
 }
 
 /// A request of Kafka between replicas of the metadata log.
-pub trait Rpc: protocol::Request<Response: Send> + Send + Sync + 'static {
+pub trait Rpc: protocol::Request + 'static {
     /// `None` if `asked` is of another kind.
     fn write(asked: &Asked) -> Option<Self>;
     /// `None` unless the request is for the metadata log, and nothing else.

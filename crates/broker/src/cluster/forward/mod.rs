@@ -35,9 +35,7 @@ const RETRY_MS_MAX: i64 = 200;
 const ENVELOPES_MAX: usize = 8;
 
 /// A request that the active controller answers.
-pub(crate) trait ToController:
-    Request<Response: Send + Sync> + Send + Sync + 'static
-{
+pub(crate) trait ToController: Request + 'static {
     const ROUTE: Route<Self::Response>;
 
     /// Asks this node. The errors are those of [`QuorumHandle::decide`].
@@ -196,12 +194,7 @@ impl<E: Env> ControllerHandle<E> {
         };
         if let Route::Direct(error_of) = R::ROUTE {
             // A lost heartbeat must time out before the broker's session does.
-            let wait_ms = 0;
-            let response = self
-                .peers
-                .call(to, request, wait_ms)
-                .await
-                .map_err(failed)?;
+            let response = self.peers.call(to, request, 0).await.map_err(failed)?;
             return match ErrorCode(error_of(&response)) {
                 error @ (ErrorCode::NOT_CONTROLLER
                 | ErrorCode::REQUEST_TIMED_OUT

@@ -375,10 +375,7 @@ impl Sender {
     fn ask_any<R: Request>(
         &mut self,
         build: impl Fn(i16) -> R + Send + Sync + 'static,
-    ) -> impl Future<Output = Result<(Connection<AnyEnv>, R::Response)>> + Send + 'static
-    where
-        R::Response: Send,
-    {
+    ) -> impl Future<Output = Result<(Connection<AnyEnv>, R::Response)>> + Send + 'static {
         let (env, timeout) = (self.env.clone(), self.client.request_timeout);
         let deadline = self.now().after(timeout);
         let connect =
