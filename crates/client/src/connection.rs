@@ -26,17 +26,9 @@ pub use versions::Versions;
 use versions::newest_version;
 
 /// Clones share the connection. It closes when the last one is dropped.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Connection<E: Env> {
     shared: Arc<Shared<E>>,
-}
-
-impl<E: Env> Clone for Connection<E> {
-    fn clone(&self) -> Self {
-        Connection {
-            shared: self.shared.clone(),
-        }
-    }
 }
 
 #[derive(Debug)]

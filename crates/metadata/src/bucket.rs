@@ -385,8 +385,7 @@ impl Image {
     /// `None` unless the partition is tiered.
     #[must_use]
     pub fn head(&self, partition: TopicPartition) -> Option<&Head> {
-        let topic = self.topic_by_id(partition.topic_id)?;
-        topic.partition(partition.partition.0)?.head.as_deref()
+        self.registration(partition)?.head.as_deref()
     }
 
     /// The heads of all tiered partitions.

@@ -318,7 +318,12 @@ impl Image {
 
     #[must_use]
     pub fn has_partition(&self, id: TopicPartition) -> bool {
-        (self.topic_by_id(id.topic_id)).is_some_and(|it| it.partition(id.partition.0).is_some())
+        self.registration(id).is_some()
+    }
+
+    #[must_use]
+    pub fn registration(&self, id: TopicPartition) -> Option<&Arc<PartitionRegistration>> {
+        self.topic_by_id(id.topic_id)?.partition(id.partition.0)
     }
 
     /// See [`Layers::group_value`].

@@ -2,8 +2,6 @@
 //!
 //! Two names collide if they differ only in `.` and `_`, because Kafka's metrics replace both.
 
-use std::fmt;
-
 /// The longest name.
 pub const LENGTH_MAX: usize = 249;
 
@@ -24,36 +22,22 @@ pub const SCHEMAS_TRANSACTIONAL_ID: &str = "ottla-schemas";
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Why a name is invalid, with Kafka's messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidName {
+    #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
     /// The name is `.` or `..`.
+    #[error("Topic name is invalid: '{0}' is not allowed")]
     Dots(String),
+    #[error(
+        "Topic name is invalid: the length of '{0}' is longer than the max allowed length {LENGTH_MAX}"
+    )]
     TooLong(String),
+    #[error(
+        "Topic name is invalid: '{0}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
+    )]
     Characters(String),
 }
-
-impl fmt::Display for InvalidName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Topic name is invalid: ")?;
-        match self {
-            InvalidName::Empty => f.write_str("the empty string is not allowed"),
-            InvalidName::Dots(name) => write!(f, "'{name}' is not allowed"),
-            InvalidName::TooLong(name) => {
-                write!(
-                    f,
-                    "the length of '{name}' is longer than the max allowed length {LENGTH_MAX}"
-                )
-            }
-            InvalidName::Characters(name) => write!(
-                f,
-                "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for InvalidName {}
 
 /// Checks the name of a topic.
 pub fn check(name: &str) -> Result<(), InvalidName> {

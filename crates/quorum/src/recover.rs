@@ -11,11 +11,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use env::{Entropy, Env};
+use env::{Entropy, Env, entropy};
 use metadata::{ConfigResource, Image, ResourceType};
 use protocol::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
 use raft::{ElectionState, VoterSet};
-use rand_core::Rng;
 use storage::Logs;
 use storage::dirs::dir::LogDir;
 use storage::error::StorageError;
@@ -290,9 +289,7 @@ async fn store_first_snapshot<E: Env>(
 }
 
 pub(crate) fn fresh_id(env: &impl Env) -> Uuid {
-    let mut bytes = [0; 16];
-    env.entropy().stream("recover", 0).fill_bytes(&mut bytes);
-    Uuid::from_random(bytes)
+    entropy::fresh_id(&mut env.entropy().stream("recover", 0))
 }
 
 /// Formats an empty directory for the only voter of a new cluster, whose metadata begin as `image`.
@@ -306,11 +303,7 @@ pub async fn found_quorum<E: Env>(
     mut image: Image,
 ) -> Result<(), QuorumError> {
     let (disk, mut random) = (env.disk(), env.entropy().stream("found", 0));
-    let [fresh, ids @ ..] = [(); 3].map(|()| {
-        let mut bytes = [0; 16];
-        random.fill_bytes(&mut bytes);
-        Uuid::from_random(bytes)
-    });
+    let [fresh, ids @ ..] = [(); 3].map(|()| entropy::fresh_id(&mut random));
     let dir = LogDir::open(disk, log_dir.into(), node_id, Some(image.cluster_id()), ids).await?;
     let key = voters::key(node_id.0, dir.directory_id());
     let identity = Identity::load(disk, log_dir, key, fresh).await?;

@@ -13,20 +13,13 @@ use crate::{KeyValue, LogRecord, Producer};
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// A part of the log that the core cannot read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("offset {offset}: {reason}")]
 pub struct Unreadable {
     /// The offset of the record or of its batch.
     pub offset: Offset,
     pub reason: String,
 }
-
-impl std::fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "offset {}: {}", self.offset, self.reason)
-    }
-}
-
-impl std::error::Error for Unreadable {}
 
 /// Builds a batch from records. The log sets its offset and epoch.
 #[must_use]

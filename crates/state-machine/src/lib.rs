@@ -101,18 +101,11 @@ pub struct KeyValue {
     pub value: Option<Bytes>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct RecordError {
     pub reason: String,
 }
-
-impl std::fmt::Display for RecordError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for RecordError {}
 
 /// A record of a core.
 pub trait LogRecord: Sized {

@@ -31,10 +31,7 @@ async fn round(
     image: &impl Fn() -> Arc<Image>,
 ) -> Result<(), TierError> {
     let (bucket, before) = (&*cache.bucket, image());
-    let leads = |at: &TopicPartition| {
-        let topic = before.topic_by_id(at.topic_id);
-        (topic.and_then(|it| it.partition(at.partition.0))).is_some_and(|it| it.leader == node)
-    };
+    let leads = |at: &TopicPartition| before.registration(*at).is_some_and(|it| it.leader == node);
     let led = Vec::from_iter((before.heads()).filter(|(at, it)| it.has_records() && leads(at)));
     let Some(spaces) = before.spaces().filter(|_| !led.is_empty()) else {
         return Ok(());

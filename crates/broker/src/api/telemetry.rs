@@ -4,6 +4,7 @@
 //! costs no memory.
 
 use bytes::Bytes;
+use env::entropy::fresh_id;
 use env::{Clock, Entropy, Env};
 use metadata::configs::client_metrics::Subscription;
 use protocol::{
@@ -15,7 +16,6 @@ use records::{Codec, CompressionError};
 use types::{ErrorCode, Uuid};
 
 use super::Call;
-use crate::cluster::fresh_id;
 use crate::guard::needs;
 use crate::monitor::Push;
 use crate::net::answer::Reply;

@@ -119,9 +119,7 @@ impl<E: Env> Confirmation<E> {
 
 /// Whether the metadata show an election after `epoch`.
 pub(crate) fn has_later_epoch(image: &Image, id: TopicPartition, epoch: LeaderEpoch) -> bool {
-    let topic = image.topic_by_id(id.topic_id);
-    let partition = topic.and_then(|it| it.partition(id.partition.0));
-    partition.is_some_and(|it| it.leader_epoch > epoch)
+    (image.registration(id)).is_some_and(|it| it.leader_epoch > epoch)
 }
 
 /// What the replicas have said so far.

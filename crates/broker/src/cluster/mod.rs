@@ -21,14 +21,4 @@ pub(crate) mod forward;
 pub(crate) mod log_dirs;
 pub(crate) mod membership;
 
-use rand_core::Rng;
-use types::Uuid;
-
 pub(crate) use view::ClusterView;
-
-/// A random id for a process, a directory or a client.
-pub(crate) fn fresh_id(random: &mut impl Rng) -> Uuid {
-    let mut bytes = [0; 16];
-    random.fill_bytes(&mut bytes);
-    Uuid::from_random(bytes)
-}

@@ -66,8 +66,7 @@ impl<E: Env> ClusterView<E> {
     /// Whether another node is in the ISR of a partition.
     pub fn has_other_copy(&self, partition: &TopicPartition) -> bool {
         let image = self.image();
-        let topic = image.topic_by_id(partition.topic_id);
-        let registration = topic.and_then(|topic| topic.partition(partition.partition.0));
+        let registration = image.registration(*partition);
         registration.is_some_and(|it| it.isr.iter().any(|id| *id != image.node_id()))
     }
 }

@@ -67,9 +67,7 @@ pub(crate) async fn report<E: Env>(context: &Context<E>) -> DiskReport {
     }
     let image = context.image();
     let leads = |id: &&TopicPartition| {
-        let topic = image.topic_by_id(id.topic_id);
-        let partition = topic.and_then(|it| it.partition(id.partition.0));
-        partition.is_some_and(|it| it.leader == image.node_id())
+        (image.registration(**id)).is_some_and(|it| it.leader == image.node_id())
     };
     DiskReport {
         dirs: troubles(context),

@@ -270,8 +270,6 @@ impl<E: Env> Leaders<E> {
 }
 
 fn leader_of(image: &Image, id: TopicPartition) -> BrokerId {
-    let partition = image
-        .topic_by_id(id.topic_id)
-        .and_then(|it| it.partition(id.partition.0));
+    let partition = image.registration(id);
     partition.map_or(BrokerId::NONE, |it| it.leader)
 }

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 
+use env::entropy::fresh_id;
 use env::{Clock, Either, Entropy, Env, Spawner, Task, race, watch};
 use group::GroupConfig;
 use metadata::Image;
@@ -17,7 +18,6 @@ use tokio::sync::{mpsc, oneshot};
 use types::Mono;
 
 use super::observer::Observer;
-use crate::cluster::fresh_id;
 use crate::config::BrokerConfig;
 
 /// The highest number of messages that wait for a shard.

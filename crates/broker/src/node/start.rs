@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use env::entropy::fresh_id;
 use env::{Clock, Either, Entropy, Env, Listener, Network, Spawner, race, watch};
 use flow::wait::{pause, within};
 use metadata::{Image, features};
@@ -26,6 +27,7 @@ use super::observer::Observer;
 use super::shards::ShardTasks;
 use super::tasks::{Failure, Tasks};
 use super::{Node, StartError};
+use crate::cluster::ClusterView;
 use crate::cluster::confirmation::Confirmation;
 use crate::cluster::forward::ControllerHandle;
 use crate::cluster::log_dirs::{self, assignments, moves, vanished};
@@ -34,7 +36,6 @@ use crate::cluster::membership::neighbours::Neighbours;
 use crate::cluster::membership::voter::Applicant;
 use crate::cluster::membership::{copies, evidence, file, join, peers_mark, returning};
 use crate::cluster::publish::Publisher;
-use crate::cluster::{ClusterView, fresh_id};
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::coordinators::errands::run_errands;

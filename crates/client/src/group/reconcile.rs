@@ -2,10 +2,10 @@
 //!
 //! It first revokes partitions, and then starts new ones. It goes on reading all others.
 
+use env::entropy::fresh_id;
 use env::{Entropy, Env};
 use protocol::{ConsumerGroupHeartbeatRequest, Str};
-use rand_core::Rng;
-use types::{ErrorCode, Uuid};
+use types::ErrorCode;
 
 use super::session::{Session, State};
 use super::steps::Coordinator;
@@ -50,12 +50,7 @@ impl<E: Env> GroupConsumer<E> {
     fn new_member_id(&mut self) -> Str {
         let client = types::fnv1a(&self.consumer.cluster().options().client_id);
         let name = client ^ self.now().0;
-        let mut bytes = [0; 16];
-        self.env
-            .entropy()
-            .stream("member id", name)
-            .fill_bytes(&mut bytes);
-        Str::from(Uuid::from_random(bytes).to_string())
+        Str::from(fresh_id(&mut self.env.entropy().stream("member id", name)).to_string())
     }
 
     pub(super) fn session(&self) -> Option<&Session> {

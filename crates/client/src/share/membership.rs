@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use env::entropy::fresh_id;
 use env::{Clock, Entropy, Env, Spawner, Task, watch};
 use protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
-use rand_core::Rng;
-use types::{ErrorCode, TopicPartition, Uuid};
+use types::{ErrorCode, TopicPartition};
 
 use crate::any_env::{AnyEnv, AnyTask};
 use crate::cluster::{Cluster, CoordinatorKind, Repeat};
@@ -29,11 +29,10 @@ impl Membership {
     pub fn join(cluster: Cluster<AnyEnv>, group_id: Str, topics: Vec<Str>) -> Membership {
         let env = cluster.env().clone();
         let name = types::fnv1a(&cluster.options().client_id) ^ cluster.now().0;
-        let mut bytes = [0; 16];
-        (env.entropy().stream("share member id", name)).fill_bytes(&mut bytes);
+        let member_id = fresh_id(&mut env.entropy().stream("share member id", name));
         let request = ShareGroupHeartbeatRequest {
             group_id,
-            member_id: Str::from(Uuid::from_random(bytes).to_string()),
+            member_id: Str::from(member_id.to_string()),
             member_epoch: JOIN_EPOCH,
             ..Default::default()
         };

@@ -16,7 +16,8 @@ use super::resolve::{Configs, Layers};
 use super::{Scope, find, removed, runtime, suggest, tiering};
 use crate::names;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct ConfigError {
     pub code: ErrorCode,
     pub message: String,
@@ -37,14 +38,6 @@ impl ConfigError {
         }
     }
 }
-
-impl std::fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 fn parse_all(
     scope: Scope,

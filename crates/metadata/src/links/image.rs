@@ -55,11 +55,6 @@ impl Image {
         own.filter_map(|(id, linked)| Some((self.topic_by_id(*id)?, &**linked)))
     }
 
-    #[must_use]
-    pub fn registration(&self, id: TopicPartition) -> Option<&Arc<PartitionRegistration>> {
-        self.topic_by_id(id.topic_id)?.partition(id.partition.0)
-    }
-
     /// Whether every node knows all records of links.
     #[must_use]
     pub fn has_link_level(&self) -> bool {

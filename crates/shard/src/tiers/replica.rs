@@ -105,7 +105,7 @@ impl Backlog {
     /// The current head, unless the partition has another leader epoch by now.
     pub(crate) fn head_in(&self, image: &Image) -> Option<Head> {
         let id = self.partition;
-        let partition = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
+        let partition = image.registration(id)?;
         let head = partition.head.as_deref().copied();
         head.filter(|_| partition.leader_epoch == self.leader_epoch)
     }

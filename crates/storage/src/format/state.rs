@@ -139,6 +139,29 @@ pub enum Truncation {
 const MAGIC: &str = "ottla-log-state 1";
 
 impl StateFile {
+    /// The state of a log that starts at 0 and has no records.
+    pub(crate) fn empty(identity: LogIdentity) -> StateFile {
+        StateFile {
+            identity,
+            log_start: Offset(0),
+            recovery: Mark::default(),
+            waypoints: Vec::new(),
+            claims_floor: 0,
+            segments: Vec::new(),
+            epochs: Vec::new(),
+            faulty: Vec::new(),
+            deleted_damage_end: NextOffset(0),
+            losses: Losses::default(),
+            snapshot: NextOffset(0),
+            ages: Ages::default(),
+            compacted: Offset(0),
+            gaps_to: NextOffset(0),
+            high_watermark: None,
+            truncation: None,
+            producers: Vec::new(),
+        }
+    }
+
     #[must_use]
     pub fn encode(&self) -> String {
         let mut out = String::new();
@@ -248,30 +271,12 @@ impl StateFile {
         if lines.next() != Some(MAGIC) {
             return Err("not a log-state of this version".to_owned());
         }
-        let mut state = StateFile {
-            identity: LogIdentity {
-                cluster_id: None,
-                topic_id: Uuid::ZERO,
-                topic: String::new(),
-                partition: PartitionIndex(-1),
-            },
-            log_start: Offset(0),
-            recovery: Mark::default(),
-            waypoints: Vec::new(),
-            claims_floor: 0,
-            segments: Vec::new(),
-            epochs: Vec::new(),
-            faulty: Vec::new(),
-            deleted_damage_end: NextOffset(0),
-            losses: Losses::default(),
-            snapshot: NextOffset(0),
-            ages: Ages::default(),
-            compacted: Offset(0),
-            gaps_to: NextOffset(0),
-            high_watermark: None,
-            truncation: None,
-            producers: Vec::new(),
-        };
+        let mut state = StateFile::empty(LogIdentity {
+            cluster_id: None,
+            topic_id: Uuid::ZERO,
+            topic: String::new(),
+            partition: PartitionIndex(-1),
+        });
         for line in lines {
             state
                 .decode_line(line)

@@ -43,6 +43,7 @@ const PREPARED_MAX: usize = 256;
 const UNIT_BYTES: u32 = 1024;
 
 /// The pieces of a node. Clones share them.
+#[derive(Clone)]
 pub struct ReadAhead<D: Disk> {
     /// Oldest first.
     pieces: Arc<Mutex<Vec<Piece<D>>>>,
@@ -88,18 +89,6 @@ struct Counted {
 impl AsRef<[u8]> for Counted {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-impl<D: Disk> Clone for ReadAhead<D> {
-    fn clone(&self) -> Self {
-        ReadAhead {
-            pieces: Arc::clone(&self.pieces),
-            prepared: Arc::clone(&self.prepared),
-            room: Arc::clone(&self.room),
-            units: self.units,
-            piece_bytes: self.piece_bytes,
-        }
     }
 }
 

@@ -22,7 +22,7 @@ use crate::contents::Contents;
 use crate::error::StorageError;
 use crate::format::index;
 use crate::format::proof::{Waypoint, Waypoints};
-use crate::format::state::{Ages, Losses, Mark, SegmentRow, StateFile, Truncation};
+use crate::format::state::{Mark, SegmentRow, StateFile, Truncation};
 use crate::upkeep::Upkeep;
 
 /// What a truncation removes.
@@ -169,24 +169,13 @@ impl<D: Disk> Truncator<'_, D> {
 
     fn state_after_restart(&self, start: Offset, producers: Vec<ProducerRow>) -> StateFile {
         StateFile {
-            identity: self.contents.dir.identity().clone(),
             log_start: start,
             recovery: self.contents.segment_start(start.0).mark,
-            waypoints: Vec::new(),
             // A sync that failed can have written one more claim.
             claims_floor: self.contents.progress.last_claim() + 1,
-            segments: Vec::new(),
-            epochs: Vec::new(),
-            faulty: Vec::new(),
-            deleted_damage_end: NextOffset(0),
-            losses: Losses::default(),
-            snapshot: NextOffset(0),
-            ages: Ages::default(),
-            compacted: Offset(0),
-            gaps_to: NextOffset(0),
-            high_watermark: None,
             truncation: Some(Truncation::All),
             producers,
+            ..StateFile::empty(self.contents.dir.identity().clone())
         }
     }
 }

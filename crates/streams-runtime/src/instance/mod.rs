@@ -41,9 +41,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::group::streams::StreamsMember;
-use client::{Client, Consumer, TimestampMs, TransactionalProducer, Uuid};
+use client::{Client, Consumer, TimestampMs, TransactionalProducer};
+use env::entropy::fresh_id;
 use env::{Clock, Entropy, Env, Mono, Spawner, race3};
-use rand_core::Rng;
 use topology::Plan;
 
 use crate::backend::Write;
@@ -426,11 +426,9 @@ impl<E: Env> Drop for Instance<E> {
 
 async fn load_catalog<E: Env>(env: &E, plan: &Plan, local: &Arc<Local>) -> Result<Catalog> {
     let (application, local) = (plan.application().to_owned(), local.clone());
-    let mut bytes = [0; 16];
     // In the simulator, instances in one process differ only in their application and the time.
     let name = types::fnv1a(&application) ^ env.clock().mono().0;
-    (env.entropy().stream("process id", name)).fill_bytes(&mut bytes);
-    let process_id = Uuid::from_random(bytes).to_string();
+    let process_id = fresh_id(&mut env.entropy().stream("process id", name)).to_string();
     let load = move || Catalog::load(&*local.backend, &application, process_id);
     blocking(env, "the backend", load).await
 }

@@ -17,7 +17,7 @@ pub(super) async fn doubtful<E: Env, T>(
     mut gaps: Vec<(TopicPartition, T)>,
 ) -> Vec<(TopicPartition, T)> {
     let epoch_of = |(id, _): &(TopicPartition, T)| {
-        let partition = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
+        let partition = image.registration(*id)?;
         Some((*id, partition.leader_epoch))
     };
     let led: Led = gaps.iter().filter_map(epoch_of).collect();

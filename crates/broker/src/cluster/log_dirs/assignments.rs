@@ -50,7 +50,7 @@ pub(crate) async fn report<E: Env>(log_dirs: Arc<LogDirs<E>>) {
 
 /// The registration of a partition that has a replica on this node.
 pub(crate) fn hosted(image: &Image, id: TopicPartition) -> Option<&PartitionRegistration> {
-    let registration = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
+    let registration = image.registration(id)?;
     registration
         .replicas
         .contains(&image.node_id())

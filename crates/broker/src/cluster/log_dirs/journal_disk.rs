@@ -1,12 +1,12 @@
 //! Opens the disk of the journals, if they have one of their own.
 
+use env::entropy::fresh_id;
 use env::{Entropy, Env};
 use flow::wait::pause;
 use storage::dirs::dir::LogDir;
 use storage::write::journal::{OwnDisk, Owner};
 
 use super::DataDir;
-use crate::cluster::fresh_id;
 use crate::config::BrokerConfig;
 
 /// A start waits so long for a disk that no log needs.

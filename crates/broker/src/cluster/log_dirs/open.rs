@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use env::entropy::fresh_id;
 use env::{Disk, Entropy, Env};
 use metadata::names::METADATA_TOPIC;
 use storage::StorageError;
@@ -10,7 +11,6 @@ use types::{ClusterId, Uuid};
 
 use super::roster::{Content, Roster};
 use super::{DataDir, format_command, report_absence, report_failure};
-use crate::cluster::fresh_id;
 use crate::config::BrokerConfig;
 
 /// Call this before the first directory is formatted. The others show whether the node has had one.

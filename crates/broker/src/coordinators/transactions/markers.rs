@@ -52,9 +52,7 @@ pub(crate) async fn deliver<E: Env>(
     } = order;
     let image = coordinators.cluster.image();
     // Shards hear of an election before the image shows it. An older image may lack a new topic.
-    let own = image
-        .topic_by_id(coordinator.topic_id)
-        .and_then(|it| it.partition(coordinator.partition.0));
+    let own = image.registration(coordinator);
     let is_current = own.is_some_and(|it| it.leader_epoch == coordinator_epoch);
     sometimes!(Rare: "a replaced coordinator holds back its markers" if !is_current);
     let (mut results, mut by_leader) = (Vec::new(), BTreeMap::<_, Partitions>::new());
