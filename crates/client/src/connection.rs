@@ -92,7 +92,7 @@ impl<E: Env, R: Request> Pending<E, R> {
         let peer = &self.connection.shared.link.peer;
         match race(self.answer, sleep).await {
             Either::First(Ok(result)) => result,
-            Either::First(Err(_)) => Err(closed(peer, true)),
+            Either::First(Err(_)) => Err(Error::closed(peer, true)),
             Either::Second(()) => {
                 self.connection.give_up();
                 let what = format!("{} at {peer}", R::KEY.name());
@@ -106,13 +106,6 @@ pub(crate) fn peer_name(host: &str, port: u16) -> String {
     match host.contains(':') {
         true => format!("[{host}]:{port}"),
         false => format!("{host}:{port}"),
-    }
-}
-
-fn closed(peer: &str, sent: bool) -> Error {
-    Error::Closed {
-        peer: peer.to_owned(),
-        sent,
     }
 }
 
@@ -208,7 +201,7 @@ impl<E: Env> Connection<E> {
         has_response: bool,
     ) -> Result<Pending<E, R>> {
         if self.is_closed() {
-            return Err(closed(self.peer(), false));
+            return Err(Error::closed(self.peer(), false));
         }
         // The task of the connection sets the correlation id, because it knows the order of the
         // requests.
@@ -221,7 +214,7 @@ impl<E: Env> Connection<E> {
             answer,
         };
         let sent = self.shared.link.commands.send(command);
-        sent.map_err(|_| closed(self.peer(), false))?;
+        sent.map_err(|_| Error::closed(self.peer(), false))?;
         Ok(Pending {
             connection: self.clone(),
             answer: receiver,

@@ -113,13 +113,8 @@ impl<T> Future for Errand<T> {
     type Output = Result<T>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<T>> {
-        Pin::new(&mut self.0).poll(cx).map(|result| {
-            result.unwrap_or_else(|_| {
-                Err(Error::Closed {
-                    peer: "the cluster".to_owned(),
-                    sent: true,
-                })
-            })
-        })
+        Pin::new(&mut self.0)
+            .poll(cx)
+            .map(|result| result.unwrap_or_else(|_| Err(Error::closed("the cluster", true))))
     }
 }

@@ -98,6 +98,11 @@ pub enum Outcome {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    pub(crate) fn closed(peer: &str, sent: bool) -> Error {
+        let peer = peer.to_owned();
+        Error::Closed { peer, sent }
+    }
+
     /// An error with the default message of its code.
     #[must_use]
     pub fn server(code: ErrorCode) -> Error {
@@ -307,10 +312,7 @@ mod tests {
 
     #[test]
     fn outcome_follows_what_left_the_process() {
-        let closed = |sent| Error::Closed {
-            peer: "b:1".into(),
-            sent,
-        };
+        let closed = |sent| Error::closed("b:1", sent);
         assert_eq!(closed(true).outcome(), Outcome::Unknown);
         assert_eq!(closed(false).outcome(), Outcome::NotDone);
         assert!(closed(false).is_retriable() && closed(false).wants_metadata());

@@ -29,6 +29,8 @@ pub use cache::SchemaCache;
 pub use converters::binary::{DELEGATE, with_delegate};
 pub use converters::write_json;
 pub use error::{Error, ErrorKind, Result};
+#[doc(hidden)]
+pub use java::Piece as DatePiece;
 pub use plugin::{
     ConvertError, Converter, Part, Plugin, Plugins, Predicate, Preparation, Transform,
 };

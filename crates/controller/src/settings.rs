@@ -5,7 +5,6 @@
 //! `files` copies them there.
 
 use metadata::Delta;
-use protocol::Str;
 
 use crate::Controller;
 use crate::defaults::{has_min_isr, store_min_isr_defaults};

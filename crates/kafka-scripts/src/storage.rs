@@ -244,8 +244,5 @@ fn info(config: &Path) -> Result<()> {
         );
     }
     print("problem", "problems", &problems)?;
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(Ended(1).into()),
-    }
+    problems.is_empty().ok_or_else(|| Ended(1).into())
 }

@@ -322,6 +322,16 @@ pub struct Spaces {
 }
 
 impl Spaces {
+    /// The id of a new object that belongs to no single partition.
+    #[must_use]
+    pub fn new_id(&self, nonce: u64) -> ObjectId {
+        ObjectId {
+            space: self.own,
+            stamp: self.last_version,
+            nonce,
+        }
+    }
+
     /// Whether no later state of the metadata can need an object. `head` is that of its partition in the
     /// same state as `self`, and `is_named` says whether that head needs the object.
     #[must_use]

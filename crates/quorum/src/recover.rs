@@ -71,10 +71,8 @@ impl QuorumRecovery {
     /// A node that may have newer metadata was not compared.
     pub fn check_complete(&self) -> Result<(), QuorumError> {
         let ids = Vec::from_iter(self.uncompared.iter().map(BrokerId::to_string));
-        match ids.is_empty() {
-            true => Ok(()),
-            false => Err(QuorumError::Uncompared(ids.join(","))),
-        }
+        ids.is_empty()
+            .ok_or_else(|| QuorumError::Uncompared(ids.join(",")))
     }
 }
 

@@ -46,12 +46,7 @@ pub async fn review<E: Env>(env: &E, cache: &Cache, image: impl Fn() -> Arc<Imag
             let _ = bucket.confirm_early().await;
         }
         if broken.contains_key(&key::folder_of(spaces.own)) {
-            let id = ObjectId {
-                space: spaces.own,
-                stamp: spaces.last_version,
-                nonce: random.next_u64(),
-            };
-            let _ = bucket.probe_with(id).await;
+            let _ = bucket.probe_with(spaces.new_id(random.next_u64())).await;
         }
     }
 }

@@ -77,7 +77,13 @@ fn start<E: Env>(
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }
     // A move to the current directory takes an earlier one back.
-    let stays = from == Some(to) && !context.log_dirs.moves.targets().contains_key(&partition);
+    let stays = from == Some(to)
+        && !context
+            .log_dirs
+            .moves
+            .targets
+            .lock()
+            .contains_key(&partition);
     if !stays && placement.dirs().len() > 1 {
         from.ok_or(absent)?;
         context.log_dirs.moves.add(partition, to);

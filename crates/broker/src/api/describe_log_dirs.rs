@@ -69,7 +69,7 @@ fn contents<E: Env>(
     wanted: Option<&BTreeSet<(Str, i32)>>,
 ) -> Vec<Topics> {
     let (image, placement) = (context.image(), context.shards.logs.placement());
-    let targets = context.log_dirs.moves.targets().clone();
+    let targets = context.log_dirs.moves.targets.lock().clone();
     let mut contents = vec![Topics::new(); placement.dirs().len()];
     for (id, dir) in placement.logs() {
         let Some(topic) = image.topic_by_id(id.topic_id) else {

@@ -293,7 +293,7 @@ impl Session {
         let known = self.numbers.get(&Key::of(&wanted)).copied();
         let number = known.unwrap_or(self.next_turn);
         wanted.number = Some(number);
-        self.news.awake().insert(number);
+        self.news.awake.lock().insert(number);
         if let Some(cached) = self.partitions.get_mut(&number) {
             wanted.topic = cached.wanted.topic.clone();
             if wanted.current_leader_epoch != cached.wanted.current_leader_epoch {
@@ -334,7 +334,7 @@ impl Session {
     fn forget(&mut self, key: &Key) {
         if let Some(number) = self.numbers.remove(key) {
             self.partitions.remove(&number);
-            self.news.awake().remove(&number);
+            self.news.awake.lock().remove(&number);
             self.forgotten += 1;
         }
     }
@@ -346,7 +346,7 @@ impl Session {
         if self.forgotten > count + FORGOTTEN_MAX {
             (self.news, self.forgotten, self.view) = (Arc::default(), 0, None);
         }
-        let mut awake = std::mem::take(&mut *self.news.awake());
+        let mut awake = std::mem::take(&mut *self.news.awake.lock());
         let (last, next) = self.round;
         let mut due = count as u128 * now.since(last).as_millis() / REST_MS;
         if self.view.as_ref() != Some(&view) {
@@ -366,7 +366,7 @@ impl Session {
     /// The partitions that have news since [`Session::take_awake`], and are not among `asked`. They stay awake,
     /// because a follower's position counts only when a fetch asks first.
     pub fn woken(&self, asked: &[Wanted]) -> Vec<Wanted> {
-        let mut woken = self.news.awake().clone();
+        let mut woken = self.news.awake.lock().clone();
         for number in asked.iter().flat_map(|it| it.number) {
             woken.remove(&number);
         }
@@ -409,7 +409,7 @@ impl Session {
             self.next_turn += 1;
         }
         if must || !answered.may_rest {
-            self.news.awake().extend(wanted.number);
+            self.news.awake.lock().extend(wanted.number);
         }
         must
     }
@@ -517,7 +517,7 @@ mod tests {
         assert_eq!(fetch(0, 15), [2, 7]);
 
         let asked = awake(&kind, 0, 15);
-        kind.session().unwrap().news.awake().extend([7, 500]);
+        kind.session().unwrap().news.awake.lock().extend([7, 500]);
         assert_eq!(partitions(&kind.session().unwrap().woken(&asked)), [500]);
         assert_eq!(fetch(0, 15), [7, 500]);
         assert_eq!(fetch(1, 15).len(), 1_000, "the metadata have changed");

@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use types::Mono;
 
+use super::Link;
 use super::frames::{Input, write_all};
 use super::versions::{Handshake, agree};
-use super::{Link, closed};
 use crate::any_env::AnyEnv;
 use crate::options::ClientOptions;
 use crate::{Error, Result};
@@ -135,14 +135,14 @@ async fn run<R, W>(
                 Error::io(format!("the connection to {peer} broke"), e, sent)
             }
         }
-        _ => closed(&peer, sent),
+        _ => Error::closed(&peer, sent),
     };
     while let Ok(Waiting { answer, .. }) = waiting.try_recv() {
         // The caller may have stopped waiting.
         let _ = answer.send(Err(fail(true)));
     }
     while let Ok(command) = inbox.try_recv() {
-        let _ = command.answer.send(Err(closed(&peer, false)));
+        let _ = command.answer.send(Err(Error::closed(&peer, false)));
     }
 }
 

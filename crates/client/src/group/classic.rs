@@ -521,10 +521,7 @@ mod tests {
     #[test]
     fn a_generation_whose_share_never_came_may_be_lost_with_the_coordinator() {
         let mut member = between_two_generations();
-        let lost = Error::Closed {
-            peer: "broker".to_owned(),
-            sent: true,
-        };
+        let lost = Error::closed("broker", true);
         member.retry_later(lost).unwrap();
         assert_eq!((member.generation(), member.owned_generation()), (3, 3));
     }

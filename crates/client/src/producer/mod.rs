@@ -429,8 +429,5 @@ impl<E: Env> Producer<E> {
 
 /// The producer's task was aborted, or the runtime is shutting down.
 fn producer_ended(sent: bool) -> Error {
-    Error::Closed {
-        peer: "the producer".to_owned(),
-        sent,
-    }
+    Error::closed("the producer", sent)
 }

@@ -152,10 +152,7 @@ fn what_may_be_written_is_not_sent_under_another_epoch() {
     let first = send(&mut queues, Mono(0)).unwrap();
     let mut unknown = push(&mut queues, 1, Mono(0));
     let second = send(&mut queues, Mono(0)).unwrap();
-    let gone = Error::Closed {
-        peer: "b".into(),
-        sent: true,
-    };
+    let gone = Error::closed("b", true);
     let again = queues.failed(&at(), second.number, gone, Mono(0), |_| 0);
     assert_eq!(again, Failed::Again);
     refused(&mut queues, first.number, ErrorCode::MESSAGE_TOO_LARGE);
@@ -295,10 +292,7 @@ fn random_faults(moves: &[u8]) -> Result<(), TestCaseError> {
                     } else {
                         late.push(outgoing.clone());
                     }
-                    let gone = Error::Closed {
-                        peer: "b".into(),
-                        sent: true,
-                    };
+                    let gone = Error::closed("b", true);
                     queues.failed(&at(), outgoing.number, gone, now, i64::from);
                 }
             }

@@ -31,18 +31,23 @@ pub(super) const WEEKDAYS: [&str; 7] = [
 /// A pattern such as `yyyy-MM-dd`.
 pub(crate) struct DateFormat(pub(super) Vec<Piece>);
 
+/// A part of a pattern for dates.
 #[derive(Clone, Copy)]
-pub(super) enum Piece {
+pub enum Piece {
+    /// A character that stands for itself.
     Literal(char),
     /// A letter, and how often it is repeated.
     Field(char, usize),
 }
 
-impl DateFormat {
-    /// The error is a sentence for the user.
-    pub(crate) fn new(pattern: &str) -> Result<DateFormat, String> {
-        let mut pieces = Vec::new();
-        let mut is_quoted = false;
+impl Piece {
+    /// Splits a pattern of Java or of Joda-Time, which differ only in their fields. `refusal` says what is wrong with a
+    /// field. The error is a sentence for the user.
+    pub fn split(
+        pattern: &str,
+        refusal: fn(char, usize) -> Option<String>,
+    ) -> Result<Vec<Piece>, String> {
+        let (mut pieces, mut is_quoted) = (Vec::new(), false);
         let mut rest = pattern.chars().peekable();
         while let Some(next) = rest.next() {
             if next == '\'' && rest.next_if_eq(&'\'').is_none() {
@@ -51,11 +56,8 @@ impl DateFormat {
                 pieces.push(Piece::Literal(next));
             } else {
                 let count = 1 + std::iter::from_fn(|| rest.next_if_eq(&next)).count();
-                if !"GyYMLwWDdFEuaHkKhmsSzZX".contains(next) || (next == 'X' && count > 3) {
-                    let field = next.to_string().repeat(count);
-                    return Err(format!(
-                        "SimpleDateFormat has no field {field}. Put other text between single quotes."
-                    ));
+                if let Some(why) = refusal(next, count) {
+                    return Err(format!("{why}. Put other text between single quotes."));
                 }
                 pieces.push(Piece::Field(next, count));
             }
@@ -63,7 +65,19 @@ impl DateFormat {
         if is_quoted {
             return Err("A single quote is not closed.".to_owned());
         }
-        Ok(DateFormat(pieces))
+        Ok(pieces)
+    }
+}
+
+impl DateFormat {
+    /// The error is a sentence for the user.
+    pub(crate) fn new(pattern: &str) -> Result<DateFormat, String> {
+        let refusal = |letter: char, count| {
+            let field = String::from(letter).repeat(count);
+            (!"GyYMLwWDdFEuaHkKhmsSzZX".contains(letter) || (letter == 'X' && count > 3))
+                .then(|| format!("SimpleDateFormat has no field {field}"))
+        };
+        Piece::split(pattern, refusal).map(DateFormat)
     }
 
     /// The text for milliseconds since 1970.

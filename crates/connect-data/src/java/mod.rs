@@ -10,6 +10,7 @@ mod text;
 
 pub(crate) use calendar::{DAY_MS, date_of};
 pub(crate) use date_format::DateFormat;
+pub use date_format::Piece;
 pub(crate) use hash_order::hash_map;
 pub(crate) use number::{write_f32, write_f64, write_integer};
 pub(crate) use pattern::JavaRegex;

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use connect::data::DatePiece as Piece;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
@@ -14,12 +15,6 @@ pub(crate) struct Calendar {
 
 /// A pattern such as `'year'=YYYY/'month'=MM`.
 pub(crate) struct Pattern(Vec<Piece>);
-
-enum Piece {
-    Literal(char),
-    /// A letter, and how often it is repeated.
-    Field(char, usize),
-}
 
 impl Calendar {
     /// The start of the period of a time, in local milliseconds since 1970.
@@ -43,28 +38,13 @@ impl Calendar {
 impl Pattern {
     /// The error is a sentence for the user.
     pub fn parse(text: &str) -> Result<Pattern, String> {
-        let (mut pieces, mut is_quoted) = (Vec::new(), false);
-        let mut rest = text.trim_matches('/').chars().peekable();
-        while let Some(next) = rest.next() {
-            if next == '\'' && rest.next_if_eq(&'\'').is_none() {
-                is_quoted = !is_quoted;
-            } else if is_quoted || !next.is_ascii_alphabetic() {
-                pieces.push(Piece::Literal(next));
-            } else if "YyxMwDdeEHkhams".contains(next) {
-                pieces.push(Piece::Field(
-                    next,
-                    1 + std::iter::from_fn(|| rest.next_if_eq(&next)).count(),
-                ));
-            } else {
-                return Err(format!(
-                    "The letter {next} is no field of a date. Put other text between single quotes."
-                ));
-            }
-        }
+        let pieces = Piece::split(text.trim_matches('/'), |letter, _| {
+            (!"YyxMwDdeEHkhams".contains(letter))
+                .then(|| format!("The letter {letter} is no field of a date"))
+        })?;
         let pattern = Pattern(pieces);
         let example = pattern.format(DateTime::default());
         match example.is_empty() || env::objects::check_key(&example).is_ok() {
-            _ if is_quoted => Err("A single quote is not closed.".to_owned()),
             true => Ok(pattern),
             false => Err(
                 "It must be names with / between them. No name may be empty, . or two dots."

@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -48,7 +48,7 @@ pub(super) struct OpenFile {
     nowait: AtomicBool,
     /// A bit for each of the last large reads: whether the page cache lacked some of it. It is [`UNREAD`] at first.
     misses: AtomicU32,
-    waiters: Mutex<Waiters>,
+    pub(super) waiters: Mutex<Waiters>,
     /// The threads that cut and close the file.
     pool: Pool,
     shared: Arc<Shared>,
@@ -86,10 +86,6 @@ impl OpenFile {
 
     pub(super) fn volume(&self) -> &Arc<Volume> {
         &self.volume
-    }
-
-    pub(super) fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        self.waiters.lock()
     }
 
     pub(super) fn kill(&self) {

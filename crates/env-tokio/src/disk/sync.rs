@@ -164,7 +164,7 @@ impl Volume {
 
     fn enqueue(self: &Arc<Self>, file: Arc<OpenFile>) {
         let volume = Arc::clone(self);
-        let (class, kind) = pressure(&file.waiters().list);
+        let (class, kind) = pressure(&file.waiters.lock().list);
         if kind == SyncKind::Urgent {
             self.urgent.push(Box::new(move || volume.serve_one(&file)));
         } else {
@@ -268,12 +268,12 @@ impl Volume {
 
 impl OpenFile {
     fn take_waiters(&self) -> Vec<Waiter> {
-        std::mem::take(&mut self.waiters().list)
+        std::mem::take(&mut self.waiters.lock().list)
     }
 
     /// Whether somebody asked for another sync while this one ran. If not, the file leaves the queue.
     fn next_round(&self) -> bool {
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         waiters.scheduled = !waiters.list.is_empty();
         waiters.scheduled
     }
@@ -284,7 +284,7 @@ pub(super) async fn sync(file: Arc<OpenFile>, class: IoClass, kind: SyncKind) ->
     file.alive()?;
     let (answer, answered) = oneshot::channel();
     let first = {
-        let mut waiters = file.waiters();
+        let mut waiters = file.waiters.lock();
         waiters.list.push(Waiter {
             class,
             kind,

@@ -13,7 +13,7 @@ use types::{ErrorCode, Offset, Uuid, sometimes};
 
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
-use crate::record::{OffsetAndMetadata, Record};
+use crate::record::{OffsetAndMetadata, offset_tombstone};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetFetchGroup {
@@ -45,12 +45,7 @@ impl Ask<GroupCoordinator> for OffsetFetchGroup {
         let With { core, out, .. } = with;
         if self.needs_proof {
             // No topic has this name, so the tombstone deletes nothing.
-            out.proof = Some(Record::OffsetCommit {
-                group_id: Str::new(),
-                topic: Str::new(),
-                partition: 0,
-                value: None,
-            });
+            out.proof = Some(offset_tombstone(&Str::new(), &Str::new(), 0));
         }
         out.answer(to, core.fetch_offsets(&self));
     }

@@ -21,13 +21,7 @@ impl Ask<GroupCoordinator> for TxnOffsetCommit {
     type Answer = OffsetCommitResponse;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
-        let request = &self.request;
+        let (core, request) = (with.core, &self.request);
         // Producers from before KIP-447 name no member. Only their producer epoch fences them.
         let is_anonymous = request.generation_id_or_member_epoch < 0
             && request.member_id.is_empty()
@@ -37,17 +31,17 @@ impl Ask<GroupCoordinator> for TxnOffsetCommit {
         } else if is_anonymous {
             Ok(())
         } else {
-            core.validate_commit(soft, Commit::InTransaction(self.version), request)
+            core.validate_commit(with.soft, Commit::InTransaction(self.version), request)
         };
         let response = match valid {
             // Between JoinGroup and SyncGroup. A producer would take this error for a fatal one.
             Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => {
-                out.transaction = Some(self.producer);
-                core.committed_offsets(now, request, out)
+                with.out.transaction = Some(self.producer);
+                core.committed_offsets(with.now, request, with.out)
             }
             Err(error) => refused(request, error),
         };
-        out.answer(to, response);
+        with.out.answer(to, response);
     }
 }
 

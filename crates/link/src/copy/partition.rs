@@ -599,10 +599,7 @@ impl Leader {
                 .set_problem("the copy waits for the controller of this cluster".to_owned());
             self.propose(&progress);
         }
-        match self.view().await.linked.progress == progress {
-            true => Ok(()),
-            false => Err(Halt::Again),
-        }
+        (self.view().await.linked.progress == progress).ok_or(Halt::Again)
     }
 
     fn propose(&self, progress: &Progress) {

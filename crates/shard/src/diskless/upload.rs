@@ -293,12 +293,7 @@ impl<E: Env> Uploader<'_, E> {
     fn new_id(&self) -> ObjectId {
         let image = self.image();
         let spaces = (image.spaces()).expect("a cluster with a diskless topic has a space");
-        let mut random = self.random.lock();
-        ObjectId {
-            space: spaces.own,
-            stamp: spaces.last_version,
-            nonce: random.next_u64(),
-        }
+        spaces.new_id(self.random.lock().next_u64())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The fetches that wait for news of a partition.
 
 use std::collections::BTreeSet;
-use std::sync::{MutexGuard, Weak};
+use std::sync::Weak;
 
 use env::Mutex;
 use tokio::sync::Notify;
@@ -14,14 +14,10 @@ use crate::message::Isolation;
 pub struct News {
     pub arrived: Notify,
     /// The partitions that do not rest, by their numbers in the session or the fetch.
-    awake: Mutex<BTreeSet<u64>>,
+    pub awake: Mutex<BTreeSet<u64>>,
 }
 
-impl News {
-    pub fn awake(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.awake.lock()
-    }
-}
+impl News {}
 
 impl tier::Waiter for News {
     fn wake(&self) {
@@ -67,7 +63,7 @@ impl Fetches {
         }
         for (news, number) in &self.waiting {
             if let Some((number, news)) = number.and_then(|it| Some((it, news.upgrade()?))) {
-                news.awake().insert(number);
+                news.awake.lock().insert(number);
             }
         }
     }

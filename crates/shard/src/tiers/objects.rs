@@ -93,8 +93,7 @@ impl<E: Env> Uploader<'_, E> {
     }
 
     pub(super) fn nonce(&self) -> u64 {
-        let mut random = self.random.lock();
-        random.next_u64()
+        self.random.lock().next_u64()
     }
 
     /// An empty one if the head has none.

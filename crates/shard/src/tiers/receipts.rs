@@ -12,7 +12,7 @@ use env::Env;
 use flow::wait::{pause, within};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use metadata::bucket::{Head, ObjectId};
+use metadata::bucket::Head;
 use metadata::custody::Doubt;
 use records::Batches;
 use tier::format::trailer::{Entry, Receipt};
@@ -282,11 +282,7 @@ impl<'a, E: Env> Receipts<'a, E> {
         let image = self.uploader.shards.replication.image();
         let spaces = image.spaces().expect("the cluster has a space");
         // The stamp is taken after the reads, so the object stays as long as those of its pointers.
-        let key = ObjectKey::shared(ObjectId {
-            space: spaces.own,
-            stamp: spaces.last_version,
-            nonce: self.uploader.nonce(),
-        });
+        let key = ObjectKey::shared(spaces.new_id(self.uploader.nonce()));
         let bytes = self.buffer.trailer(env, &image, receipt).encode().into();
         let timeout_ms = image.broker_config().objects.diskless.timeout_ms;
         drop(image);

@@ -66,10 +66,7 @@ pub(crate) fn admit<E: Env>(state: &PartitionState<E>, order: &CopyOrder) -> Res
     if state.lacks_room() {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    match order.from == state.replica.log_end() {
-        true => Ok(()),
-        false => Err(ErrorCode::OPERATION_NOT_ATTEMPTED),
-    }
+    (order.from == state.replica.log_end()).ok_or(ErrorCode::OPERATION_NOT_ATTEMPTED)
 }
 
 /// Why a linked or sealed partition refuses the batch of a producer.

@@ -152,10 +152,10 @@ impl<D: Disk> Directory<D> {
         };
         let is_of_a_log =
             |name: &str| name == names::STATE || names::parse_segment_file(name).is_some();
-        match entries.iter().any(|it| is_of_a_log(&it.name)) {
-            true => Ok(()),
-            false => Err(StorageError::withheld(&self.path)),
-        }
+        entries
+            .iter()
+            .any(|it| is_of_a_log(&it.name))
+            .ok_or_else(|| StorageError::withheld(&self.path))
     }
 
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {

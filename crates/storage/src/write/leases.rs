@@ -59,7 +59,7 @@ impl Leases {
 impl Drop for Lease {
     fn drop(&mut self) {
         let next = {
-            let mut names = self.leases.lock();
+            let mut names = self.leases.names.lock();
             let next = names.get_mut(&self.name).and_then(VecDeque::pop_front);
             if next.is_none() {
                 names.remove(&self.name);
@@ -98,6 +98,6 @@ mod tests {
         let third = third.as_mut().now_or_never().expect("its turn");
         drop(third);
         drop(fourth.as_mut().now_or_never().expect("its turn"));
-        assert!(leases.lock().is_empty());
+        assert!(leases.names.lock().is_empty());
     }
 }

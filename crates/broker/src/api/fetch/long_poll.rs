@@ -262,7 +262,7 @@ impl<E: Env> Poll<E> {
     ) -> Vec<FetchAnswer<E::Disk>> {
         let is_current = |metadata| metadata == self.context.image().position().0;
         if self.rests_at.is_some_and(is_current) {
-            let awake = std::mem::take(&mut *waiter.awake());
+            let awake = std::mem::take(&mut *waiter.awake.lock());
             let has_news = |index| awake.contains(&(index as u64));
             answers.retain(|it| it.may_rest && !has_news(it.index));
             sometimes!(Uncommon: "a partition rests in a fetch without a session" if !answers.is_empty());

@@ -2,8 +2,8 @@
 //! [`storage::dirs::relocation`] has the steps. A restart forgets the moves that are not finished.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use env::{Clock, Either, Env, Mutex, Spawner, race};
 use flow::rate::Throttle;
@@ -35,7 +35,7 @@ const PACE_BYTES: usize = 128 << 10;
 /// The unfinished moves.
 #[derive(Default)]
 pub(crate) struct Moves {
-    targets: Mutex<BTreeMap<TopicPartition, Arc<Target>>>,
+    pub targets: Mutex<BTreeMap<TopicPartition, Arc<Target>>>,
     added: Notify,
     /// A replica is closed until the controller knows its new directory.
     pub(super) switched: Notify,
@@ -55,7 +55,7 @@ pub(crate) struct Target {
 
 impl Moves {
     pub fn add(&self, partition: TopicPartition, to: usize) {
-        let mut targets = self.targets();
+        let mut targets = self.targets.lock();
         if targets.get(&partition).is_some_and(|it| it.dir == to) {
             return;
         }
@@ -68,10 +68,6 @@ impl Moves {
             earlier.replaced.notify_one();
         }
         self.added.notify_one();
-    }
-
-    pub fn targets(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Arc<Target>>> {
-        self.targets.lock()
     }
 }
 
@@ -91,7 +87,7 @@ pub(crate) async fn run<E: Env>(log_dirs: Arc<LogDirs<E>>) {
     loop {
         // With a part of a throttled rate, a move might never catch up with its producers.
         let runs_alone = rate(&log_dirs) < i64::MAX;
-        for (&id, target) in moves.targets().iter() {
+        for (&id, target) in moves.targets.lock().iter() {
             if runs_alone && !running.is_empty() {
                 break;
             }
@@ -133,7 +129,7 @@ async fn carry_out<E: Env>(
             }
         }
     }
-    (log_dirs.moves.targets()).retain(|_, other| !Arc::ptr_eq(other, &target));
+    (log_dirs.moves.targets.lock()).retain(|_, other| !Arc::ptr_eq(other, &target));
     id
 }
 

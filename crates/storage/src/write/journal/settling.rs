@@ -34,7 +34,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         loop {
             self.is_used.notified().await;
             let half_full = async {
-                while !self.space().is_half_used() {
+                while !self.space.lock().is_half_used() {
                     self.is_half_full.notified().await;
                 }
             };
@@ -86,14 +86,14 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// Returns whether all logs of the groups so far have settled. A log that has failed learns it
     /// with its next sync.
     pub(super) async fn settle_all(&self) -> bool {
-        let head = self.space().head();
+        let head = self.space.lock().head();
         let logs = Vec::from_iter(self.journal.state.lock().unsettled.keys().copied());
         let mut is_settled = true;
         let mut rest = &logs[..];
         while !rest.is_empty() {
-            let taken = self.space().head() - head;
+            let taken = self.space.lock().head() - head;
             let free = match self.journal.is_open() {
-                true => self.space().free_bytes(),
+                true => self.space.lock().free_bytes(),
                 false => 0,
             };
             let count = logs_due(logs.len(), rest.len(), taken, free);

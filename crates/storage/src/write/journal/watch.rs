@@ -58,7 +58,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         let _turn = self.position_turn.lock().await;
         let position = self.position(0);
         (home.mark(&self.disk, self.id, &position).await).map_err(StorageError::io(logs))?;
-        self.watched().is_marked = true;
+        self.watched.lock().is_marked = true;
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         };
         let is_stored = turn.is_none() || self.store_position(position).await;
         if is_stored {
-            self.space().settle(position, logs);
+            self.space.lock().settle(position, logs);
             self.has_new_position.notify_one();
         }
         is_stored
@@ -93,7 +93,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
 
     /// Returns `false` after an error. The caller has the turn.
     async fn store_position(&self, settled: u64) -> bool {
-        if !self.watched().is_marked {
+        if !self.watched.lock().is_marked {
             return true;
         }
         let (path, began) = (self.journal.home.position(self.id), self.clock.mono());
@@ -101,7 +101,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         match (position.write(&self.disk, &path, files::WRITE, self.id)).await {
             Ok(()) => {
                 let took = self.clock.mono().since(began);
-                self.watched().lag.note_sync_of_logs(took);
+                self.watched.lock().lag.note_sync_of_logs(took);
                 true
             }
             Err(error) => {
@@ -114,13 +114,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// The logs have settled at least up to `settled`.
     fn position(&self, settled: u64) -> Position {
         let (head, known) = {
-            let space = self.space();
+            let space = self.space.lock();
             (space.head(), space.settled())
         };
         Position {
             head,
             settled: settled.max(known),
-            tables: Bytes::from(self.watched().tables.fitting(TABLE_BYTES_MAX).concat()),
+            tables: Bytes::from(self.watched.lock().tables.fitting(TABLE_BYTES_MAX).concat()),
         }
     }
 
@@ -130,7 +130,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             self.has_new_group.notified().await;
             loop {
                 self.pause(CHECK_MS).await;
-                if !self.watched().is_marked {
+                if !self.watched.lock().is_marked {
                     break;
                 }
                 if let Err(error) = self.check_file().await {
@@ -144,7 +144,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     async fn check_file(&self) -> io::Result<()> {
-        let newest = self.watched().newest;
+        let newest = self.watched.lock().newest;
         let file = files::open_direct(&self.disk, &self.path()).await?;
         let block = file.read_at(newest.at, BLOCK as usize).await?;
         let stamp = (block.first_chunk()).and_then(|it| Key::of(self.id).stamp(newest.at, it));
@@ -156,7 +156,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     fn give_up_file(&self, error: StorageError) {
-        if self.watched().is_marked && !error.is_starved() {
+        if self.watched.lock().is_marked && !error.is_starved() {
             sometimes!(Rare: "a running journal is given up");
             self.bypass(Bypass::Failing(error.to_string()));
         }
@@ -192,7 +192,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         }
         // No producer waits for this probe, however long it takes.
         match self.probe().await {
-            Ok(took) if self.journal.home.apart().is_some() && self.watched().lag.is_long(took) => {
+            Ok(took)
+                if self.journal.home.apart().is_some() && self.watched.lock().lag.is_long(took) =>
+            {
                 self.bypass(Bypass::Slow);
             }
             Ok(_) => {

@@ -6,7 +6,7 @@
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{io, iter};
 
@@ -49,9 +49,9 @@ pub struct Writer<D: Disk, C> {
     mode: OpenMode,
     size: Size,
     /// Only the futures of one task share them.
-    space: Mutex<Space>,
+    pub(super) space: Mutex<Space>,
     device: Mutex<Device>,
-    watched: Mutex<Watched>,
+    pub(super) watched: Mutex<Watched>,
     /// Held while the position is stored.
     pub(super) position_turn: tokio::sync::Mutex<()>,
     /// These four are notified after each group, for different tasks.
@@ -146,7 +146,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 return false;
             }
             state.limits = self.limits();
-            self.space().note_logs(state.unsettled.len());
+            self.space.lock().note_logs(state.unsettled.len());
             let entries = state.take_group(self.size.group_bytes_max() as usize);
             if !state.queue.is_empty() {
                 self.journal.wake.notify_one();
@@ -235,18 +235,18 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             Some(rings) => rings,
             None => {
                 let rings = rings.insert(self.create().await?);
-                self.space().begin_file();
+                self.space.lock().begin_file();
                 self.disk.sync_dir(self.journal.home.dir()).await?;
                 rings
             }
         };
         let (bytes, bytes_max) = (entry_bytes(entries), self.size.group_bytes_max() as usize);
-        let len = group_len(bytes + self.watched().tables.extra_bytes(bytes, bytes_max));
-        if !self.space().fits(len) && self.space().has_news() {
+        let len = group_len(bytes + self.watched.lock().tables.extra_bytes(bytes, bytes_max));
+        if !self.space.lock().fits(len) && self.space.lock().has_news() {
             sometimes!(Rare: "a full journal records that logs have settled");
             self.write(rings, &[], group_len(0)).await?;
         }
-        let fits = self.space().fits(len);
+        let fits = self.space.lock().fits(len);
         if fits {
             self.write(rings, entries, len).await?;
         }
@@ -255,8 +255,8 @@ impl<D: Disk, C: Clock> Writer<D, C> {
 
     async fn write(&self, rings: &mut Rings<D>, entries: &[Queued], len: u64) -> io::Result<()> {
         let entry_bytes = entry_bytes(entries);
-        let place = self.space().place(entry_bytes, len);
-        let tables = (self.watched().tables).fitting(table_room(len, entry_bytes));
+        let place = self.space.lock().place(entry_bytes, len);
+        let tables = (self.watched.lock().tables).fitting(table_room(len, entry_bytes));
         sometimes!(Uncommon: "the journal gets another part" if place.grows);
         let mut pieces = Vec::from_iter(entries.iter().flat_map(|entry| {
             iter::once(&entry.header[..]).chain(entry.batches.iter().map(|it| &it[..]))
@@ -265,11 +265,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         let began = self.clock.mono();
         let bytes = rings.write(&place, &pieces).await?;
         let took = self.measure(bytes, began);
-        self.space().advance(&place);
+        self.space.lock().advance(&place);
         self.note_group(&place, entries, took);
         self.is_used.notify_one();
         self.is_active.notify_one();
-        if self.space().is_half_used() {
+        if self.space.lock().is_half_used() {
             self.is_half_full.notify_one();
         }
         Ok(())
@@ -279,7 +279,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     fn note_group(&self, place: &Place, entries: &[Queued], took: Duration) {
         let (position, at) = (place.position, place.at);
         let is_slow = {
-            let mut watched = self.watched();
+            let mut watched = self.watched.lock();
             let headers = entries.iter().map(|it| &it.header[..]);
             watched.tables.push(position, place.len, headers);
             watched.newest = Newest { position, at };
@@ -334,19 +334,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         self.journal.refuse_entries();
         let Some(open) = rings else { return };
         open.is_retired = true;
-        self.watched().is_marked = false;
+        self.watched.lock().is_marked = false;
         let (journal, paths) = (&self.journal, [self.path()]);
         if self.settle_all().await && journal.delete(&self.disk, self.id, &paths).await.is_ok() {
             *rings = None;
         }
-    }
-
-    pub(super) fn space(&self) -> MutexGuard<'_, Space> {
-        self.space.lock()
-    }
-
-    pub(super) fn watched(&self) -> MutexGuard<'_, Watched> {
-        self.watched.lock()
     }
 
     /// `None` if the journal is off.
