@@ -101,7 +101,7 @@ impl Pool {
     /// megabyte for each. One stays, in case the system refuses a new one.
     pub(crate) fn release_unused(&self) {
         let shared = &self.owner.0;
-        let mut state = shared.lock();
+        let mut state = shared.state.lock();
         state.surplus = state.unused.min(state.idle.saturating_sub(1));
         state.unused = state.idle - state.surplus;
         (0..state.surplus).for_each(|_| shared.work.notify_one());
@@ -110,7 +110,7 @@ impl Pool {
     /// Queues a job even if the queue is full. For work that something else limits.
     pub(crate) fn push(&self, job: Job) {
         let shared = &self.owner.0;
-        let mut state = shared.lock();
+        let mut state = shared.state.lock();
         state.queue.push_back(job);
         if state.idle < state.queue.len() && state.threads < shared.threads_max {
             state.threads += 1;
@@ -123,7 +123,7 @@ impl Pool {
                     move || shared.serve()
                 });
             if let Err(error) = started {
-                let mut state = shared.lock();
+                let mut state = shared.state.lock();
                 state.threads -= 1;
                 // Without any thread, no file can be read or written.
                 assert!(state.threads > 0, "no thread can be started: {error}");
@@ -167,7 +167,7 @@ impl Shared {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.0.lock().closed = true;
+        self.0.state.lock().closed = true;
         self.0.work.notify_all();
     }
 }
@@ -211,7 +211,7 @@ mod tests {
         let rests_with = |threads| {
             let is_so = |state: &State| (state.threads, state.idle) == (threads, threads);
             let began = Instant::now();
-            while !is_so(&pool.owner.0.lock()) {
+            while !is_so(&pool.owner.0.state.lock()) {
                 assert!(began.elapsed() < Duration::from_secs(300), "it hangs");
                 std::thread::yield_now();
             }
@@ -224,7 +224,11 @@ mod tests {
             all.wait();
             rests_with(4);
             pool.release_unused();
-            assert_eq!(pool.owner.0.lock().unused, 4, "all were needed, and stay");
+            assert_eq!(
+                pool.owner.0.state.lock().unused,
+                4,
+                "all were needed, and stay"
+            );
             pool.release_unused();
             rests_with(1);
         }

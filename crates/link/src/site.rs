@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker::links::LinkHost;
 use client::any_env::{AnyEnv, AnyTask};
-use env::{Clock, Env, Mutex, Spawner, Task};
+use env::{Clock, Env, Spawner, Task};
 use metadata::Image;
 use metadata::links::{Link, encode};
 use protocol::ottla_note_link_request::Proposal;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use client::table::TableError;
 use client::{ErrorCode, TransactionError};
-use env::{Env, Mutex, race, watch};
+use env::{Env, race, watch};
 use futures_util::future::join;
 
 use crate::Error;
