@@ -73,7 +73,7 @@ impl Flight {
 
     fn write(&self, name: &str, why: &str) {
         // The lock keeps two writers apart.
-        let Some(Ok(recorder)) = self.recorder.get().map(Mutex::lock) else {
+        let Some(recorder) = self.recorder.get().map(Mutex::lock) else {
             return;
         };
         let description = format!(
