@@ -1,6 +1,6 @@
 //! This node, as the tasks of one link see it.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use broker::links::LinkHost;
 use client::any_env::{AnyEnv, AnyTask};
@@ -114,10 +114,6 @@ impl Site {
 
 pub(crate) fn ms_between(earlier: Mono, later: Mono) -> i64 {
     i64::try_from(later.since(earlier).as_millis()).unwrap_or(i64::MAX)
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
 }
 
 /// The first few of some names, for a message.

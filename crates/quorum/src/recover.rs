@@ -11,11 +11,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use env::{Entropy, Env};
+use env::{Entropy, Env, entropy};
 use metadata::{ConfigResource, Image, ResourceType};
-use protocol::{AbortTransactionRecord, ConfigRecord, MetadataRecord, ProducerIdsRecord};
+use protocol::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
 use raft::{ElectionState, VoterSet};
-use rand_core::Rng;
 use storage::Logs;
 use storage::dirs::dir::LogDir;
 use storage::error::StorageError;
@@ -72,10 +71,8 @@ impl QuorumRecovery {
     /// A node that may have newer metadata was not compared.
     pub fn check_complete(&self) -> Result<(), QuorumError> {
         let ids = Vec::from_iter(self.uncompared.iter().map(BrokerId::to_string));
-        match ids.is_empty() {
-            true => Ok(()),
-            false => Err(QuorumError::Uncompared(ids.join(","))),
-        }
+        ids.is_empty()
+            .ok_or_else(|| QuorumError::Uncompared(ids.join(",")))
     }
 }
 
@@ -290,9 +287,7 @@ async fn store_first_snapshot<E: Env>(
 }
 
 pub(crate) fn fresh_id(env: &impl Env) -> Uuid {
-    let mut bytes = [0; 16];
-    env.entropy().stream("recover", 0).fill_bytes(&mut bytes);
-    Uuid::from_random(bytes)
+    entropy::fresh_id(&mut env.entropy().stream("recover", 0))
 }
 
 /// Formats an empty directory for the only voter of a new cluster, whose metadata begin as `image`.
@@ -306,11 +301,7 @@ pub async fn found_quorum<E: Env>(
     mut image: Image,
 ) -> Result<(), QuorumError> {
     let (disk, mut random) = (env.disk(), env.entropy().stream("found", 0));
-    let [fresh, ids @ ..] = [(); 3].map(|()| {
-        let mut bytes = [0; 16];
-        random.fill_bytes(&mut bytes);
-        Uuid::from_random(bytes)
-    });
+    let [fresh, ids @ ..] = [(); 3].map(|()| entropy::fresh_id(&mut random));
     let dir = LogDir::open(disk, log_dir.into(), node_id, Some(image.cluster_id()), ids).await?;
     let key = voters::key(node_id.0, dir.directory_id());
     let identity = Identity::load(disk, log_dir, key, fresh).await?;
@@ -400,12 +391,7 @@ fn skip_ahead(
         next_producer_id: old.next_producer_id() + IDS_SKIPPED,
     };
     new.apply(&ids.into())?;
-    let noted = ConfigRecord {
-        resource_type: note().resource_type.number(),
-        resource_name: note().name,
-        name: SOURCE_END.into(),
-        value: Some(source_end.0.to_string().into()),
-    };
-    new.apply(&noted.into())?;
+    let end = source_end.0.to_string();
+    new.apply(&note().record(SOURCE_END.into(), Some(end.into())))?;
     Ok(new)
 }

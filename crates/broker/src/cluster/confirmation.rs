@@ -7,10 +7,10 @@
 //! runs. No clock decides this, because a paused machine does not know how long it was away.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use channel::Dialer;
-use env::{Clock, Either, Env, Spawner, race, watch};
+use env::{Clock, Either, Env, Mutex, Spawner, race, watch};
 use flow::wait::{pause, within};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::Image;
@@ -111,7 +111,7 @@ impl<E: Env> Confirmation<E> {
     }
 
     fn turns_of(&self, broker: BrokerId) -> Arc<Semaphore> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         let new = || Arc::new(Semaphore::new(REQUESTS_MAX));
         turns.entry(broker).or_insert_with(new).clone()
     }
@@ -119,9 +119,7 @@ impl<E: Env> Confirmation<E> {
 
 /// Whether the metadata show an election after `epoch`.
 pub(crate) fn has_later_epoch(image: &Image, id: TopicPartition, epoch: LeaderEpoch) -> bool {
-    let topic = image.topic_by_id(id.topic_id);
-    let partition = topic.and_then(|it| it.partition(id.partition.0));
-    partition.is_some_and(|it| it.leader_epoch > epoch)
+    (image.registration(id)).is_some_and(|it| it.leader_epoch > epoch)
 }
 
 /// What the replicas have said so far.

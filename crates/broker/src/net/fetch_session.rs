@@ -9,8 +9,9 @@
 //! shard has news, and when the metadata change (docs/internals/replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use env::Mutex;
 use protocol::Str;
 use shard::{News, Requester};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -148,15 +149,9 @@ impl Kind {
     pub fn session(&self) -> Option<MutexGuard<'_, Session>> {
         match self {
             Kind::Full(_) => None,
-            Kind::Opened(session) | Kind::Incremental(session) => Some(lock(session)),
+            Kind::Opened(session) | Kind::Incremental(session) => Some(session.lock()),
         }
     }
-}
-
-fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
-    session
-        .lock()
-        .expect("nobody panics with a session in hand")
 }
 
 /// What a partition's answer must be compared by.
@@ -186,7 +181,7 @@ impl Sessions {
     /// The number of partitions of a session, 0 if there is no such session.
     pub fn partitions(&self, id: i32) -> usize {
         let found = self.open.iter().find(|(open, _)| *open == id);
-        found.map_or(0, |(_, session)| lock(session).partitions.len())
+        found.map_or(0, |(_, session)| session.lock().partitions.len())
     }
 
     /// Takes a session out.
@@ -256,7 +251,7 @@ impl Sessions {
             .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         self.open.push((session_id, session.clone()));
         {
-            let mut session = lock(&session);
+            let mut session = session.lock();
             if session.epoch != epoch {
                 return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
             }
@@ -298,7 +293,7 @@ impl Session {
         let known = self.numbers.get(&Key::of(&wanted)).copied();
         let number = known.unwrap_or(self.next_turn);
         wanted.number = Some(number);
-        self.news.awake().insert(number);
+        self.news.awake.lock().insert(number);
         if let Some(cached) = self.partitions.get_mut(&number) {
             wanted.topic = cached.wanted.topic.clone();
             if wanted.current_leader_epoch != cached.wanted.current_leader_epoch {
@@ -339,7 +334,7 @@ impl Session {
     fn forget(&mut self, key: &Key) {
         if let Some(number) = self.numbers.remove(key) {
             self.partitions.remove(&number);
-            self.news.awake().remove(&number);
+            self.news.awake.lock().remove(&number);
             self.forgotten += 1;
         }
     }
@@ -351,7 +346,7 @@ impl Session {
         if self.forgotten > count + FORGOTTEN_MAX {
             (self.news, self.forgotten, self.view) = (Arc::default(), 0, None);
         }
-        let mut awake = std::mem::take(&mut *self.news.awake());
+        let mut awake = std::mem::take(&mut *self.news.awake.lock());
         let (last, next) = self.round;
         let mut due = count as u128 * now.since(last).as_millis() / REST_MS;
         if self.view.as_ref() != Some(&view) {
@@ -371,7 +366,7 @@ impl Session {
     /// The partitions that have news since [`Session::take_awake`], and are not among `asked`. They stay awake,
     /// because a follower's position counts only when a fetch asks first.
     pub fn woken(&self, asked: &[Wanted]) -> Vec<Wanted> {
-        let mut woken = self.news.awake().clone();
+        let mut woken = self.news.awake.lock().clone();
         for number in asked.iter().flat_map(|it| it.number) {
             woken.remove(&number);
         }
@@ -414,7 +409,7 @@ impl Session {
             self.next_turn += 1;
         }
         if must || !answered.may_rest {
-            self.news.awake().extend(wanted.number);
+            self.news.awake.lock().extend(wanted.number);
         }
         must
     }
@@ -522,7 +517,7 @@ mod tests {
         assert_eq!(fetch(0, 15), [2, 7]);
 
         let asked = awake(&kind, 0, 15);
-        kind.session().unwrap().news.awake().extend([7, 500]);
+        kind.session().unwrap().news.awake.lock().extend([7, 500]);
         assert_eq!(partitions(&kind.session().unwrap().woken(&asked)), [500]);
         assert_eq!(fetch(0, 15), [7, 500]);
         assert_eq!(fetch(1, 15).len(), 1_000, "the metadata have changed");

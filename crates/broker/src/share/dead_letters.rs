@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use channel::Dialer;
-use env::{Clock, Env, Spawner};
+use env::{Clock, Env, Mutex, Spawner};
 use flow::permit::NO_CLIENT;
 use flow::wait::within;
 use metadata::{Image, TopicImage};
@@ -23,10 +23,7 @@ use shard::{Isolation, Produce, ShardMessage, Unsynced, policy};
 use share::partition::{DeadLetter, whole_batches};
 use share::{Cause, ShareKey};
 use tokio::sync::{Semaphore, oneshot};
-use types::{
-    BrokerId, ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, Uuid,
-    knob,
-};
+use types::{BrokerId, ErrorCode, NextOffset, Offset, TimestampMs, TopicPartition, Uuid, knob};
 
 use super::log::{Found, Log, READ_BYTES};
 use super::settings::GroupSettings;
@@ -88,7 +85,7 @@ impl<E: Env> DeadLetterSender<E> {
         let topic = name.and_then(|name| image.topic(&name));
         let destination =
             topic.and_then(|it| Some((it.id, it.partition(index_in(it, key))?.leader)));
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         turns.retain(|_, it| Arc::strong_count(it) > 1);
         let new = || Arc::new(Semaphore::new(WRITES_MAX));
         turns.entry(destination).or_insert_with(new).clone()
@@ -344,10 +341,7 @@ async fn append_here<E: Env>(
     index: i32,
     batch: Bytes,
 ) -> Result<(), String> {
-    let partition = TopicPartition {
-        topic_id: topic.id,
-        partition: PartitionIndex(index),
-    };
+    let partition = TopicPartition::new(topic.id, index);
     if services.shards.logs.placement().is_full(partition) {
         return Err("the disk is nearly full".to_owned());
     }
@@ -401,10 +395,7 @@ mod tests {
         }
         let batches = whole_batches(&[log.build()]);
         let write = |offsets| {
-            let partition = TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(0),
-            };
+            let partition = TopicPartition::new(Uuid::ZERO, 0);
             let group_id = Str::from_static("g");
             let mut writer = Writer {
                 key: ShareKey {

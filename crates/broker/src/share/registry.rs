@@ -4,15 +4,15 @@
 //! session, and no message reaches a task that has decided to end.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
-use env::{Clock, Env};
+use env::{Clock, Env, Mutex};
 use shard::ledger::{Account, Claim, Client, Kind, Wanted};
 use share::ShareKey;
 use share::session::{Member, Sessions};
 use state_machine::Need;
 use tokio::sync::{Semaphore, mpsc};
-use types::{PartitionIndex, TopicPartition, Uuid, knob};
+use types::{TopicPartition, Uuid, knob};
 
 use super::delivery::{self, Message};
 use crate::share::services::ShareServices;
@@ -67,7 +67,7 @@ impl Default for Shares {
 
 impl Shares {
     pub fn lock(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().expect("no holder of this lock panics")
+        self.registry.lock()
     }
 }
 
@@ -141,10 +141,7 @@ impl Registry {
         self.sessions.close(member);
         let first = ShareKey {
             group_id: member.group_id.clone(),
-            partition: TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(0),
-            },
+            partition: TopicPartition::new(Uuid::ZERO, 0),
         };
         let tasks = self.tasks.range(first..);
         for (_, task) in tasks.take_while(|(key, _)| key.group_id == member.group_id) {

@@ -93,8 +93,7 @@ impl<E: Env> Uploader<'_, E> {
     }
 
     pub(super) fn nonce(&self) -> u64 {
-        let mut random = self.random.lock().expect("no holder of this lock panics");
-        random.next_u64()
+        self.random.lock().next_u64()
     }
 
     /// An empty one if the head has none.
@@ -154,7 +153,7 @@ impl<E: Env> Uploader<'_, E> {
             .stored_end
             .is_none();
         let is_expected = is_first && matches!(error, TierError::Unconfirmed { .. });
-        let mut warning = self.warning.lock().expect("no holder of this lock panics");
+        let mut warning = self.warning.lock();
         if !is_expected && warning.rings(self.env.clock().mono()) {
             tracing::warn!(event = "bucket_failed", %error,
                 "an upload has failed, so new records stay on the disks: trying again");

@@ -139,6 +139,29 @@ pub enum Truncation {
 const MAGIC: &str = "ottla-log-state 1";
 
 impl StateFile {
+    /// The state of a log that starts at 0 and has no records.
+    pub(crate) fn empty(identity: LogIdentity) -> StateFile {
+        StateFile {
+            identity,
+            log_start: Offset(0),
+            recovery: Mark::default(),
+            waypoints: Vec::new(),
+            claims_floor: 0,
+            segments: Vec::new(),
+            epochs: Vec::new(),
+            faulty: Vec::new(),
+            deleted_damage_end: NextOffset(0),
+            losses: Losses::default(),
+            snapshot: NextOffset(0),
+            ages: Ages::default(),
+            compacted: Offset(0),
+            gaps_to: NextOffset(0),
+            high_watermark: None,
+            truncation: None,
+            producers: Vec::new(),
+        }
+    }
+
     #[must_use]
     pub fn encode(&self) -> String {
         let mut out = String::new();
@@ -248,30 +271,12 @@ impl StateFile {
         if lines.next() != Some(MAGIC) {
             return Err("not a log-state of this version".to_owned());
         }
-        let mut state = StateFile {
-            identity: LogIdentity {
-                cluster_id: None,
-                topic_id: Uuid::ZERO,
-                topic: String::new(),
-                partition: PartitionIndex(-1),
-            },
-            log_start: Offset(0),
-            recovery: Mark::default(),
-            waypoints: Vec::new(),
-            claims_floor: 0,
-            segments: Vec::new(),
-            epochs: Vec::new(),
-            faulty: Vec::new(),
-            deleted_damage_end: NextOffset(0),
-            losses: Losses::default(),
-            snapshot: NextOffset(0),
-            ages: Ages::default(),
-            compacted: Offset(0),
-            gaps_to: NextOffset(0),
-            high_watermark: None,
-            truncation: None,
-            producers: Vec::new(),
-        };
+        let mut state = StateFile::empty(LogIdentity {
+            cluster_id: None,
+            topic_id: Uuid::ZERO,
+            topic: String::new(),
+            partition: PartitionIndex(-1),
+        });
         for line in lines {
             state
                 .decode_line(line)
@@ -436,17 +441,13 @@ impl CleanMarker {
             self.unstable,
             self.claims
         );
-        format!("{body} crc {:08x}\n", records::crc32c(body.as_bytes()))
+        super::checked_line(&body)
     }
 
     /// Returns `None` if the content is damaged. Then the log counts as not closed cleanly.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<CleanMarker> {
-        let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
-        let (body, crc) = text.rsplit_once(" crc ")?;
-        if u32::from_str_radix(crc, 16).ok()? != records::crc32c(body.as_bytes()) {
-            return None;
-        }
+        let body = super::body_of_line(bytes)?;
         let mut words = body.strip_prefix("ottla-clean 3 end ")?.split(' ');
         let words = &mut words;
         let mark = Mark {

@@ -1,8 +1,9 @@
 //! Locks names. Those who wait for a name get it in order.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use env::Mutex;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
@@ -25,7 +26,7 @@ impl Leases {
     /// Waits until the name is free.
     pub(crate) async fn take(&self, name: String) -> Lease {
         let turn = {
-            let mut names = self.lock();
+            let mut names = self.names.lock();
             match names.get_mut(&name) {
                 Some(waiting) => {
                     let (sender, turn) = oneshot::channel();
@@ -53,17 +54,12 @@ impl Leases {
     pub(crate) fn try_take(&self, name: String) -> Option<Lease> {
         self.take(name).now_or_never()
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Waiting>> {
-        // No code panics while this lock is held.
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
         let next = {
-            let mut names = self.leases.lock();
+            let mut names = self.leases.names.lock();
             let next = names.get_mut(&self.name).and_then(VecDeque::pop_front);
             if next.is_none() {
                 names.remove(&self.name);
@@ -102,6 +98,6 @@ mod tests {
         let third = third.as_mut().now_or_never().expect("its turn");
         drop(third);
         drop(fourth.as_mut().now_or_never().expect("its turn"));
-        assert!(leases.lock().is_empty());
+        assert!(leases.names.lock().is_empty());
     }
 }

@@ -7,9 +7,9 @@
 //! those that do not rest.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use env::{Clock, Disk, Either3, Env, race, race3};
+use env::{Clock, Disk, Either3, Env, Mutex, race, race3};
 use flow::memory::Held;
 use flow::wait::{pause, rare_pause, until, waited_enough};
 use futures_util::FutureExt;
@@ -262,7 +262,7 @@ impl<E: Env> Poll<E> {
     ) -> Vec<FetchAnswer<E::Disk>> {
         let is_current = |metadata| metadata == self.context.image().position().0;
         if self.rests_at.is_some_and(is_current) {
-            let awake = std::mem::take(&mut *waiter.awake());
+            let awake = std::mem::take(&mut *waiter.awake.lock());
             let has_news = |index| awake.contains(&(index as u64));
             answers.retain(|it| it.may_rest && !has_news(it.index));
             sometimes!(Uncommon: "a partition rests in a fetch without a session" if !answers.is_empty());

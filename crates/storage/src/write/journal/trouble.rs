@@ -14,7 +14,7 @@ pub struct Trouble {
 
 impl Journal {
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        let (state, dir) = (self.lock(), self.dir().display());
+        let (state, dir) = (self.state.lock(), self.dir().display());
         let mut troubles = Vec::new();
         let mut add = |what: String, next: &str, needs_replicas| {
             troubles.push(Trouble {
@@ -33,7 +33,7 @@ impl Journal {
         for loss in state
             .new_losses
             .iter()
-            .filter(|it| it.cause == Cause::InDoubt)
+            .filter(|it| it.cause == Cause::UncertainEnd)
         {
             let next = "check the disk, and whether the topics have the records from just before the \
                         crash; a restart of the node ends this finding";

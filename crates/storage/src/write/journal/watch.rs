@@ -45,20 +45,20 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     pub(super) async fn mark(&self) -> Result<(), StorageError> {
         let (home, logs) = (&self.journal.home, self.journal.dir());
         if let Some(folder) = home.apart() {
-            let generation = self.journal.lock().generation + 1;
+            let generation = self.journal.state.lock().generation + 1;
             let link = Link {
                 folder: folder.into(),
                 generation,
             };
             (link.write(&self.disk, logs).await).map_err(StorageError::io(logs))?;
-            self.journal.lock().generation = generation;
+            self.journal.state.lock().generation = generation;
             let stored = self.unless_hung(link.write(&self.disk, folder)).await;
             stored.map_err(StorageError::io(folder))?;
         }
         let _turn = self.position_turn.lock().await;
         let position = self.position(0);
         (home.mark(&self.disk, self.id, &position).await).map_err(StorageError::io(logs))?;
-        self.watched().is_marked = true;
+        self.watched.lock().is_marked = true;
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         };
         let is_stored = turn.is_none() || self.store_position(position).await;
         if is_stored {
-            self.space().settle(position, logs);
+            self.space.lock().settle(position, logs);
             self.has_new_position.notify_one();
         }
         is_stored
@@ -93,7 +93,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
 
     /// Returns `false` after an error. The caller has the turn.
     async fn store_position(&self, settled: u64) -> bool {
-        if !self.watched().is_marked {
+        if !self.watched.lock().is_marked {
             return true;
         }
         let (path, began) = (self.journal.home.position(self.id), self.clock.mono());
@@ -101,7 +101,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         match (position.write(&self.disk, &path, files::WRITE, self.id)).await {
             Ok(()) => {
                 let took = self.clock.mono().since(began);
-                self.watched().lag.note_sync_of_logs(took);
+                self.watched.lock().lag.note_sync_of_logs(took);
                 true
             }
             Err(error) => {
@@ -114,13 +114,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// The logs have settled at least up to `settled`.
     fn position(&self, settled: u64) -> Position {
         let (head, known) = {
-            let space = self.space();
+            let space = self.space.lock();
             (space.head(), space.settled())
         };
         Position {
             head,
             settled: settled.max(known),
-            tables: Bytes::from(self.watched().tables.fitting(TABLE_BYTES_MAX).concat()),
+            tables: Bytes::from(self.watched.lock().tables.fitting(TABLE_BYTES_MAX).concat()),
         }
     }
 
@@ -130,13 +130,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             self.has_new_group.notified().await;
             loop {
                 self.pause(CHECK_MS).await;
-                if !self.watched().is_marked {
+                if !self.watched.lock().is_marked {
                     break;
                 }
                 if let Err(error) = self.check_file().await {
                     self.give_up_file(StorageError::io(&self.path())(error));
                 }
-                if self.journal.lock().unsettled.is_empty() {
+                if self.journal.state.lock().unsettled.is_empty() {
                     break;
                 }
             }
@@ -144,7 +144,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     async fn check_file(&self) -> io::Result<()> {
-        let newest = self.watched().newest;
+        let newest = self.watched.lock().newest;
         let file = files::open_direct(&self.disk, &self.path()).await?;
         let block = file.read_at(newest.at, BLOCK as usize).await?;
         let stamp = (block.first_chunk()).and_then(|it| Key::of(self.id).stamp(newest.at, it));
@@ -156,7 +156,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     fn give_up_file(&self, error: StorageError) {
-        if self.watched().is_marked && !error.is_starved() {
+        if self.watched.lock().is_marked && !error.is_starved() {
             sometimes!(Rare: "a running journal is given up");
             self.bypass(Bypass::Failing(error.to_string()));
         }
@@ -165,9 +165,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// The logs settle, and then sync their own files.
     pub(super) fn bypass(&self, why: Bypass) {
         let dir = self.journal.dir().display();
-        let is_new = self.journal.lock().bypass.replace(why.clone()).is_none();
+        let before = self.journal.state.lock().bypass.replace(why.clone());
         match why {
-            _ if !is_new => {}
+            _ if before.is_some() => {}
             Bypass::Failing(error) => {
                 tracing::warn!(event = "journal_paused", %dir, error,
                     "cannot use the journal: logs sync their own files for now, which is slower")
@@ -184,7 +184,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     pub(super) async fn wait_for_recovery(&self, has_file: bool) {
         self.pause(RETRY_MS).await;
         let is_due = {
-            let state = self.journal.lock();
+            let state = self.journal.state.lock();
             state.bypass.is_some() && !state.is_disk_full
         };
         if !is_due || has_file {
@@ -192,11 +192,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         }
         // No producer waits for this probe, however long it takes.
         match self.probe().await {
-            Ok(took) if self.journal.home.apart().is_some() && self.watched().lag.is_long(took) => {
+            Ok(took)
+                if self.journal.home.apart().is_some() && self.watched.lock().lag.is_long(took) =>
+            {
                 self.bypass(Bypass::Slow);
             }
             Ok(_) => {
-                self.journal.lock().bypass = None;
+                self.journal.state.lock().bypass = None;
                 tracing::info!(dir = %self.journal.dir().display(),
                     "the logs use the journal again");
             }
