@@ -1,32 +1,17 @@
-//! Models that test the real protocol cores with every order of events.
+//! All models together, for `cargo test` and `.ci/run all`.
 //!
-//! A model is a small world around the shipped cores: disks, a network, clients and faults.
-//! stateright visits every state within the bounds of a [`Scenario`], and checks the invariants in
-//! each. Planted bugs show that the bounds are large enough. `specs/README.md` lists the models.
+//! Each folder beside this one has the models of one subject, and builds only the cores that they step.
 
-#![allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "native: stateright hands out its findings in a HashMap"
-)]
-
-mod compaction;
-mod floors;
-mod groups;
-mod instant;
-mod lone_voter;
-mod parts;
-mod promotion;
-mod quorum;
-mod replication;
-mod run;
-mod scenario;
-mod shares;
-mod single;
-mod stable_offset;
-mod sweeps;
-mod transactions;
-mod writes;
-
-pub use run::{Outcome, Verdict};
-pub use scenario::Scenario;
+#[must_use]
+pub fn models() -> kit::Models {
+    kit::Models::from_iter([
+        ottla_specs_producer::models(),
+        ottla_specs_replication::models(),
+        ottla_specs_quorum::models(),
+        ottla_specs_transactions::models(),
+        ottla_specs_groups::models(),
+        ottla_specs_shares::models(),
+        ottla_specs_storage::models(),
+        ottla_specs_metadata::models(),
+    ])
+}

@@ -1,10 +1,10 @@
 //! Runs the smallest scenarios. `cargo xtask ci` runs all of them, optimised, and hunts the bugs.
 
-use ottla_specs::{Scenario, Verdict};
+use kit::Verdict;
 
 #[test]
 fn small_scenarios_are_clean() {
-    let all = Scenario::all();
+    let all = ottla_specs::models().scenarios;
     for name in [
         "single-acks-1",
         "m1-late-metadata",

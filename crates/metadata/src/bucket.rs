@@ -4,7 +4,7 @@
 //! A leader uploads objects, and then asks the controller to change the head. Each object has a *stamp*:
 //! the version of the head on which its writer built. The controller accepts a new manifest only on
 //! that version. So an object can never be committed once the version has risen, and [`Spaces::is_garbage`]
-//! needs no clock. `specs/src/sweeps.rs` checks this rule.
+//! needs no clock. `specs/metadata/src/sweeps.rs` checks this rule.
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@
 //! A leader stops appending pointers below some stamp, and notes the end of its log. When the bucket has the
 //! records up to there, it asks for that stamp as the floor. Another replica can still have older pointers
 //! that were never committed. Those are from earlier leader epochs, and it cuts them off before it leads.
-//! `specs/src/floors.rs` checks these rules.
+//! `specs/metadata/src/floors.rs` checks these rules.
 
 use protocol::OttlaHeadRecord;
 use types::{LeaderEpoch, NextOffset, Offset};

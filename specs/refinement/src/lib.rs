@@ -19,15 +19,22 @@ macro_rules! guard {
     };
 }
 
+#[cfg(feature = "coordinators")]
 mod coordinator;
+#[cfg(feature = "coordinators")]
 pub mod groups;
+#[cfg(any(feature = "quorum", feature = "replication"))]
 mod log;
+#[cfg(feature = "quorum")]
 pub mod quorum;
+#[cfg(feature = "replication")]
 pub mod replication;
+#[cfg(feature = "coordinators")]
 pub mod transactions;
 
 use std::fmt::{self, Debug};
 
+#[cfg(feature = "coordinators")]
 pub use coordinator::Breach;
 
 /// An action of the environment. It breaks a guard, so the host must confirm that it has happened.

@@ -110,8 +110,12 @@ impl<'a> Testers<'a> {
         Testers((bugs.iter().map(|it| (it.name.as_str(), BTreeSet::new()))).collect())
     }
 
-    /// The simulator's own tests and examples do not count.
+    /// The simulator's own tests and examples do not count. All models count as `specs`, the program that has them.
     pub fn note(&mut self, package: &str, text: &str) {
+        let package = match package.starts_with("specs/") {
+            true => "specs",
+            false => package,
+        };
         for string in text.split('"').filter(|_| package != "sim") {
             if let Some(testers) = self.0.get_mut(string) {
                 testers.insert(package.trim_prefix("crates/").to_owned());

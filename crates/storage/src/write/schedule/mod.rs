@@ -1,7 +1,7 @@
 //! Decides which disk operation a log starts next.
 //!
 //! [`WriteSchedule`] does no I/O and reads no clock. The log describes itself with [`Facts`], starts
-//! what the schedule allows, and reports when that ends. `specs/src/writes.rs` checks every order of
+//! what the schedule allows, and reports when that ends. `specs/storage/src/writes.rs` checks every order of
 //! these events.
 //!
 //! A log runs at most one *job*, one *sync* and one round of *upkeep* at a time:
