@@ -202,7 +202,7 @@ impl State {
         };
         self.refinement.judge(&mut self.broken, |it| {
             it.roll_back(id(n));
-            Ok(())
+            Ok::<(), refinement::Refusal>(())
         });
         self.restart(n);
     }
