@@ -133,7 +133,7 @@ impl Condition {
 
     /// Whether the follower must not act on this answer, because the leader may have an old disk. It asks the controller
     /// for a comparison instead. That cannot help if the leader has `committed` records that this log lacks.
-    pub fn disputes(
+    pub(crate) fn disputes(
         &mut self,
         asked: FetchPosition,
         answer: LeaderAnswer,

@@ -143,7 +143,7 @@ impl Replica {
         self.log.epochs.epoch_at(Offset(self.log_end.0 - 1))
     }
 
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.log_start.is_before(self.log_end)
     }
 

@@ -5,7 +5,9 @@
 //! [`Effect::Append`], and gets inputs such as [`Input::Written`] and [`Input::Synced`]. So a test
 //! can insert a new leader, a crash or a disk error anywhere in between.
 //!
-//! `leader` and `isr` are the role of the leader, `follower` is that of the other replicas.
+//! `leader` and `isr` are the role of the leader, `follower` is that of the other replicas. `role` chooses
+//! between them. `fetching` and `copying` say what a follower asks for, and what it does with the answer.
+//! The broker and the models call these in the same way.
 //!
 //! The replica does not store records, does not validate batches (see `records`), and does not
 //! elect leaders. `storage` stores the log.
@@ -21,11 +23,13 @@
 
 mod batch;
 mod condition;
+mod copying;
 mod defect;
 mod drain;
 mod effect;
 mod epoch_cache;
 mod extent;
+mod fetching;
 mod follower;
 mod gate;
 mod input;
@@ -38,15 +42,18 @@ mod producer_state;
 mod read;
 mod replica;
 mod report;
+mod role;
 mod waiting;
 
 pub use batch::{Acks, BatchMeta, Control, Marker, Origin};
 pub use condition::Condition;
+pub use copying::{Copying, Offered, Treatment};
 pub use defect::{Defect, Membership, Remedy, Standing};
 pub use drain::{CopyEnd, Drain, SourceEnd};
 pub use effect::{Appended, Cut, Effect, OfflineReason};
 pub use epoch_cache::{EpochCache, EpochEnd, EpochEntry};
 pub use extent::{Extent, Lineage, Tip};
+pub use fetching::{Ask, Fetching, IsrView, Obstacles};
 pub use follower::{FetchPosition, LeaderAnswer, LeaderOffsets};
 pub use gate::{Admission, Gate};
 pub use input::{Fence, Input};
@@ -59,3 +66,4 @@ pub use producer_state::{
 pub use read::{DELETED_BATCHES_MAX, Isolation, Readable};
 pub use replica::{Durability, Recovered, Replica, ReplicaConfig, Role};
 pub use report::{Health, Report};
+pub use role::{Assignment, NewRole};

@@ -101,6 +101,7 @@ pub(super) fn input(input: &Input) -> String {
         ),
         Input::ExpiredBefore { end } => format!("the producers before {end} have expired"),
         Input::DamageDeleted { end } => format!("the damaged records before {end} are deleted"),
+        other => format!("{other:?}"),
     }
 }
 

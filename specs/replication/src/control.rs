@@ -3,7 +3,7 @@
 use controller::partition::{Awaited, Broker, Brokers, Change, IsrRequest, Rules, Status};
 use kit::parts::{Shared, id};
 use metadata::{Durability, PartitionRegistration};
-use partition::{IsrChange, Membership, Report, Standing};
+use partition::{Assignment, IsrChange, Membership, Report};
 use types::{BrokerId, ErrorCode, Uuid};
 
 use super::{NODES, Replication};
@@ -47,23 +47,25 @@ impl Metadata {
         self.brokers.0[&id(n)].epoch
     }
 
-    pub fn membership(&self, n: usize) -> Membership {
+    pub fn assignment(&self) -> Assignment<'_> {
         let it = &self.partition;
-        let eligible = || it.isr.iter().chain(&it.elr).map(|id| id.0 as usize);
-        Membership {
+        Assignment {
             leader: it.leader,
             leader_epoch: it.leader_epoch,
             partition_epoch: it.partition_epoch,
-            standing: match eligible().any(|other| other == n) {
-                true => Standing::Eligible,
-                false if it.last_known_elr.contains(&id(n)) => Standing::LastKnown,
-                false => Standing::Outside,
-            },
-            // Only a lost log depends on this, and the model loses whole disks.
-            has_other_copy: true,
-            has_successor: eligible().any(|other| other != n && !self.is_fenced(other)),
-            is_uncompared: it.uncompared.contains(&id(n)),
+            replicas: &it.replicas,
+            adding_replicas: &it.adding_replicas,
+            isr: &it.isr,
+            elr: &it.elr,
+            last_known_elr: &it.last_known_elr,
+            uncompared: &it.uncompared,
         }
+    }
+
+    pub fn membership(&self, n: usize) -> Membership {
+        let is_active = |id| self.brokers.status(id) != Status::Fenced;
+        // Only a lost log asks who may have another, and the model loses whole disks.
+        self.assignment().membership(id(n), is_active, |_| true)
     }
 
     fn broker(&mut self, n: usize) -> &mut Broker {

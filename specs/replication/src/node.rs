@@ -2,13 +2,13 @@
 
 use kit::parts::{Shared, agree, end, id};
 use partition::{
-    Acks, BatchMeta, Condition, Cut, Defect, Durability, Effect, Fence, FetchPosition, Follower,
-    Health, Input, Isolation, LeaderAnswer, LeaderOffsets, LogState, Origin, Readable, Recovered,
-    Replica, ReplicaConfig, Report,
+    Acks, BatchMeta, Condition, Copying, Cut, Defect, Durability, Effect, Fence, FetchPosition,
+    Fetching, Follower, Health, Input, Isolation, LeaderAnswer, LeaderOffsets, LogState, Obstacles,
+    Origin, Readable, Recovered, Replica, ReplicaConfig, Report, Treatment,
 };
 use types::{
-    ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionIndex, ProducerEpoch,
-    ProducerId, Sequence, TimestampMs, TopicPartition, Uuid,
+    ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+    Sequence, TimestampMs, TopicPartition, Uuid,
 };
 
 use super::control::{Metadata, Request};
@@ -108,13 +108,13 @@ impl State {
             durability,
             min_insync_replicas,
         };
-        // As in the broker: a lower min ISR counts only after the new role, a higher one before.
-        let old = self.nodes[n].replica.config().min_insync_replicas;
-        if min_insync_replicas >= old {
+        let replica = &self.nodes[n].replica;
+        let are_first = replica.takes_settings_first(min_insync_replicas);
+        if are_first {
             self.step(n, settings(), None);
         }
         self.take_role(n, &metadata);
-        if min_insync_replicas < old {
+        if !are_first {
             self.step(n, settings(), None);
         }
         if self.nodes[n].replica.is_leader() {
@@ -134,30 +134,13 @@ impl State {
     }
 
     fn take_role(&mut self, n: usize, metadata: &Metadata) {
-        let it = &metadata.partition;
-        if !self.nodes[n].metadata.partition.replicas.contains(&id(n)) {
+        let node = &self.nodes[n];
+        let role = metadata.assignment().role(&node.replica, &node.condition);
+        let Some(role) = role.filter(|_| node.metadata.partition.replicas.contains(&id(n))) else {
             return;
-        }
-        let (leader, leader_epoch, partition_epoch) =
-            (it.leader, it.leader_epoch, it.partition_epoch);
-        let input = if leader == id(n) {
-            Input::BecomeLeader {
-                leader_epoch,
-                partition_epoch,
-                isr: it.isr.clone(),
-                replicas: it.replicas.clone(),
-                adding: it.adding_replicas.clone(),
-                eligible: [&it.elr[..], &it.last_known_elr].concat(),
-            }
-        } else {
-            Input::BecomeFollower {
-                leader,
-                leader_epoch,
-                partition_epoch,
-            }
         };
-        let before = self.nodes[n].replica.partition_epoch();
-        self.step(n, input, None);
+        let before = node.replica.partition_epoch();
+        self.step(n, role.input, None);
         self.broken.unless(
             self.nodes[n].replica.partition_epoch() >= before,
             EPOCHS_GROW,
@@ -251,9 +234,10 @@ impl State {
 
     pub(super) fn fetch_of(&self, n: usize) -> Option<Message> {
         let node = &self.nodes[n];
+        let ask = Fetching::default().ask(&node.replica, &node.condition, Obstacles::default());
         Some(Message::Fetch {
             from: n,
-            at: node.replica.fetch_position().filter(|_| !node.is_damaged)?,
+            at: ask?.at,
             to: usize::try_from(node.metadata.partition.leader.0).ok()?,
             broker_epoch: node.metadata.epoch(n),
         })
@@ -351,21 +335,14 @@ impl State {
         record: Option<Record>,
     ) {
         let node = &mut *self.nodes[n];
-        let now = node.metadata.membership(n);
-        if node.condition.disputes(asked, answer, high_watermark, now) {
+        let now = || node.metadata.membership(n);
+        if node.condition.treat(asked, answer, high_watermark, now) != Treatment::Apply {
             return;
         }
         self.step(n, Input::LeaderAnswered { asked, answer }, None);
-        if let Some(record) = record {
-            let input = Input::Replicate {
-                at: LogPosition {
-                    leader_epoch: asked.leader_epoch,
-                    log_end: asked.log_end,
-                },
-                leader_epoch: record.epoch,
-                base_offset: asked.log_end.position(),
-                batch: batch_at(asked.log_end.0 as usize),
-            };
+        if let Some((mut copying, record)) = Copying::of(asked, answer, end(0)).zip(record) {
+            let (offset, batch) = (asked.log_end.position(), batch_at(asked.log_end.0 as usize));
+            let input = copying.offer(&self.nodes[n].replica, record.epoch, offset, batch);
             self.step(n, input, Some(record.value));
         }
     }

@@ -11,7 +11,7 @@ use crate::replica::LastAppend;
 use crate::waiting::Until;
 use crate::{
     AbortedTransaction, Acks, Appended, BatchMeta, BatchSpan, CompletedTransaction, Control, Cut,
-    Durability, Effect, EpochEnd, EpochEntry, Fence, FetchPosition, Follower, Input, IsrChange,
+    Durability, Effect, EpochEnd, EpochEntry, Fence, FetchPosition, Follower, IsrChange,
     LeaderAnswer, LeaderOffsets, LogState, Marker, OfflineReason, Origin, Replica, ReplicaConfig,
     Role,
 };
@@ -33,29 +33,6 @@ packed! { struct Uuid(bytes) }
 packed! { struct LogPosition { leader_epoch, log_end } }
 packed! { struct TopicPartition { topic_id, partition } }
 
-packed! { enum Input {
-    0 BecomeLeader { leader_epoch, partition_epoch, isr, replicas, adding, eligible },
-    1 BecomeFollower { leader, leader_epoch, partition_epoch },
-    2 IsrChangeFailed { partition_epoch },
-    3 CheckFollowers { required },
-    4 Stop,
-    5 Append { token, batch, acks, origin, expected },
-    6 AppendFailed { token, error },
-    7 Written { fence, upto },
-    8 Synced { fence, upto },
-    9 IoFailed { fence, reason },
-    10 DeleteRecords { token, before },
-    11 LogStartMoved { fence, to },
-    12 ConfigChanged { durability, min_insync_replicas },
-    13 FollowerFetched { follower, at },
-    14 LeaderAnswered { asked, answer },
-    15 Replicate { at, leader_epoch, base_offset, batch },
-    16 TimedOut { token },
-    17 ExpireProducers { from, after_ms, old },
-    18 CopiedExpired { batch },
-    19 ExpiredBefore { end },
-    20 DamageDeleted { end },
-} }
 packed! { struct BatchMeta {
     last_offset_delta, producer_id, producer_epoch, base_sequence, transactional, control,
     max_timestamp, log_append_time

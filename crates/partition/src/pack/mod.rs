@@ -2,7 +2,7 @@
 //!
 //! A value is its fields in order, without names. Each number is a zigzag varint. `layouts` lists the
 //! fields of public types; a type with private fields lists them below its definition. These lists
-//! do not compile if they lack a field or a variant.
+//! do not compile if they lack a field or a variant. The list of [`Input`](crate::Input) is its definition.
 //!
 //! Only the simulator unpacks. Those functions are `#[inline]`, so a node has no code for them.
 
@@ -23,7 +23,21 @@ pub trait Pack: Sized {
 }
 
 /// Implements [`Pack`] for `struct Name { fields }`, `struct Name(field)`, or `enum Name { TAG Variant, ... }`.
+/// Around the definition of a `pub enum`, it takes the fields from there, and the tags from the order of the variants.
 macro_rules! packed {
+    ($(#[$doc:meta])* pub enum $name:ident {
+        $($(#[$variant_doc:meta])* $variant:ident $({ $($(#[$field_doc:meta])* $field:ident: $type:ty),* $(,)? })?,)*
+    }) => {
+        $(#[$doc])*
+        pub enum $name {
+            $($(#[$variant_doc])* $variant $({ $($(#[$field_doc])* $field: $type),* })?,)*
+        }
+
+        const _: () = {
+            enum Tag { $($variant),* }
+            $crate::pack::packed! { enum $name { $({ Tag::$variant as u8 } $variant $({ $($field),* })?,)* } }
+        };
+    };
     (struct $name:ident $fields:tt) => {
         impl $crate::pack::Pack for $name {
             fn pack(&self, out: &mut Vec<u8>) {
@@ -38,7 +52,7 @@ macro_rules! packed {
             }
         }
     };
-    (enum $name:ident { $($tag:literal $variant:ident $({ $($field:ident),* })? $(($($part:ident),*))?,)* }) => {
+    (enum $name:ident { $($tag:tt $variant:ident $({ $($field:ident),* })? $(($($part:ident),*))?,)* }) => {
         impl $crate::pack::Pack for $name {
             fn pack(&self, out: &mut Vec<u8>) {
                 match self {
@@ -52,7 +66,7 @@ macro_rules! packed {
             #[inline]
             fn unpack(from: &mut &[u8]) -> Option<Self> {
                 match *from.split_off_first()? {
-                    $($tag => {
+                    $(tag if tag == $tag => {
                         $crate::pack::packed!(@unpack from ($($($field),*)? $($($part),*)?));
                         Some($name::$variant $({ $($field),* })? $(($($part),*))?)
                     })*

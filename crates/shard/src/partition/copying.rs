@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use env::Env;
-use partition::{FetchPosition, Input, LeaderAnswer};
+use partition::{Copying, FetchPosition, Input, LeaderAnswer, Offered, Treatment};
 use protocol::fetch_response::PartitionData;
 use records::Batches;
 use storage::format::batch_meta;
-use types::{ErrorCode, LogPosition, NextOffset, sometimes};
+use types::{ErrorCode, NextOffset};
 
 use super::Partition;
 use crate::replicate::following::{Copied, Following, leader_answer, must_keep_tail};
@@ -23,13 +23,16 @@ impl<E: Env> Partition<E> {
         Following::arrived(&self.state, &data, bytes);
         let expired_end = NextOffset(data.ottla_expired_end);
         let result = leader_answer(&data).and_then(|answer| {
-            if self.state.condition.is_damaged() {
-                return repair::trial_answered(&mut self.state, asked, answer, records);
+            let (state, committed) = (&mut self.state, NextOffset(data.high_watermark));
+            let now = || work.node.membership(&state.registration);
+            match state.condition.treat(asked, answer, committed, now) {
+                Treatment::Apply => self.copy(work, asked, answer, records, expired_end),
+                Treatment::Trial => repair::trial_answered(state, asked, answer, records),
+                Treatment::Dispute => {
+                    self.review_condition(work);
+                    Err(ErrorCode::OFFSET_OUT_OF_RANGE)
+                }
             }
-            if self.disputes(work, asked, answer, NextOffset(data.high_watermark)) {
-                return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-            }
-            self.copy(work, asked, answer, records, expired_end)
         });
         let copied = Copied {
             result,
@@ -38,25 +41,6 @@ impl<E: Env> Partition<E> {
             cuts: !was_cut && self.state.cut.is_some(),
         };
         self.following.answered(&self.state, asked, &data, copied);
-    }
-
-    /// Whether the follower asks the controller for a comparison of the logs, instead of cutting its own.
-    fn disputes(
-        &mut self,
-        work: &mut Work<E>,
-        asked: FetchPosition,
-        answer: LeaderAnswer,
-        committed: NextOffset,
-    ) -> bool {
-        if !matches!(answer, LeaderAnswer::Diverging(_)) {
-            return false;
-        }
-        let now = work.node.membership(&self.state.registration);
-        let disputes = self.state.condition.disputes(asked, answer, committed, now);
-        if disputes {
-            self.review_condition(work);
-        }
-        disputes
     }
 
     fn copy(
@@ -72,61 +56,40 @@ impl<E: Env> Partition<E> {
         if let (LeaderAnswer::Diverging(_), Some(cut), false) = (answer, self.state.cut, was_cut) {
             self.following.keeps_tail = must_keep_tail(&self.state, cut);
         }
-        if !matches!(answer, LeaderAnswer::Agreed(_)) {
+        let Some(mut copying) = Copying::of(asked, answer, expired_end) else {
             return self
                 .state
                 .cut
                 .map(drop)
                 .ok_or(ErrorCode::OFFSET_OUT_OF_RANGE);
-        }
+        };
         // A nearly full disk takes only metadata and committed offsets. The follower goes on fetching
         // all the same, because only the leader's log start can free its space.
         if !records.is_empty() && self.state.lacks_room() {
             self.state.leave_isr_for_disk();
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
-        let mut at = LogPosition {
-            leader_epoch: asked.leader_epoch,
-            log_end: asked.log_end,
-        };
         for batch in Batches::new(records) {
             let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch));
             let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
             let (bytes, header) = (batch.bytes(), batch.header());
             let batch = batch_meta::of_batch(header, bytes);
-            let input = Input::Replicate {
-                at,
-                leader_epoch: header.leader_epoch,
-                base_offset: header.base_offset,
-                batch: batch.clone(),
-            };
-            let before = self.state.replica.log_end();
+            let (epoch, offset) = (header.leader_epoch, header.base_offset);
+            let input = copying.offer(&self.state.replica, epoch, offset, batch.clone());
             self.step(work, input, Some((bytes, header)));
-            at.log_end = self.state.replica.log_end();
-            if at.log_end == before {
-                sometimes!(Common: "a follower's log does not take a fetched batch");
-                return self
-                    .state
-                    .cut
-                    .map(drop)
-                    .ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
-            }
-            // Otherwise a new replica would remember each producer in the log for another day.
-            if at.log_end <= expired_end {
-                self.step(work, Input::CopiedExpired { batch }, None);
+            match copying.offered(&self.state.replica) {
+                Offered::Taken => {}
+                Offered::Expired => self.step(work, Input::CopiedExpired { batch }, None),
+                Offered::Refused => {
+                    return (self.state.cut.map(drop)).ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
+                }
             }
             if work.node.env.buggify("copy a part of the answer") {
                 break;
             }
         }
-        // A late response says nothing about the batches of a later leader.
-        if (at.leader_epoch, at.log_end)
-            == (
-                self.state.replica.leader_epoch(),
-                self.state.replica.log_end(),
-            )
-        {
-            self.expire_before(work, expired_end);
+        if let Some(end) = copying.finish(&self.state.replica) {
+            self.expire_before(work, end);
         }
         Ok(())
     }

@@ -29,7 +29,8 @@ impl<E: Env> Partition<E> {
 
     pub(super) fn review_condition(&mut self, work: &mut Work<E>) {
         // Nothing else tells a follower that stays out of the ISR that its disk works again.
-        if self.state.cut.is_none() && (repair::review(&mut self.state) || self.following.stays_out)
+        if self.state.cut.is_none()
+            && (repair::review(&mut self.state) || self.following.fetching.stays_out())
         {
             work.dirty.push(self.state.id);
         }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Env, Seen};
-use metadata::{PartitionRegistration, TopicConfig};
+use metadata::TopicConfig;
 use partition::{Acks, Condition, Cut, Effect, Gate, Input, Origin, Replica, ReplicaConfig};
 use records::BatchHeader;
 use storage::error::AppendError;
@@ -43,7 +43,7 @@ use crate::read::waiting::{Consumers, Fetches};
 use crate::replicate::following::Following;
 use crate::replicate::leading::PastEnds;
 use crate::replicate::repair;
-use crate::state::PartitionState;
+use crate::state::{PartitionState, assignment};
 use crate::task::timers::{Alarm, Timer};
 use crate::task::transactions::Write;
 use crate::task::work::{Job, Work};
@@ -134,10 +134,7 @@ impl<E: Env> Partition<E> {
 
     /// Applies the leader and the settings from the controller.
     pub fn install(&mut self, work: &mut Work<E>, install: Install) {
-        // The settings and the ISR are one change. In between, the stricter min ISR must apply.
-        let is_stricter =
-            install.config.min_insync_replicas >= self.state.config.min_insync_replicas;
-        if is_stricter {
+        if (self.state.replica).takes_settings_first(install.config.min_insync_replicas) {
             self.configure(work, install.config.clone());
         }
         self.state.registration = install.registration;
@@ -150,26 +147,21 @@ impl<E: Env> Partition<E> {
     }
 
     fn take_role(&mut self, work: &mut Work<E>) {
-        let PartitionRegistration {
-            leader,
-            leader_epoch,
-            partition_epoch,
-            ..
-        } = *self.state.registration;
-        if !self.state.condition.allows_role_in(leader_epoch) || self.state.cut.is_some() {
+        let state = &self.state;
+        let role = assignment(&state.registration).role(&state.replica, &state.condition);
+        let Some(role) = role.filter(|_| state.cut.is_none()) else {
             return;
-        }
+        };
         if let Some(cut) = crate::write::copies::cut_of_discarded(&self.state) {
             self.step(work, Input::Stop, None);
             self.state.cut = Some(cut);
             return;
         }
         self.awaits_manifest = None;
-        if leader == work.node.config.me && !self.agrees_with_bucket(work) {
+        if role.leads && !self.agrees_with_bucket(work) {
             return;
         }
-        let is_new_epoch = leader_epoch > self.state.replica.leader_epoch();
-        if is_new_epoch {
+        if role.is_new_epoch {
             self.past_ends = PastEnds::default();
             self.demand = Demand::None;
             self.following.resume();
@@ -177,37 +169,14 @@ impl<E: Env> Partition<E> {
             self.next_start.move_now(&mut self.state);
             self.wake_fetches();
         }
-        if leader != work.node.config.me {
-            return self.step(
-                work,
-                Input::BecomeFollower {
-                    leader,
-                    leader_epoch,
-                    partition_epoch,
-                },
-                None,
-            );
-        }
-        if is_new_epoch && !self.state.replica.is_offline() {
+        if role.leads && role.is_new_epoch && !self.state.replica.is_offline() {
             work.node.env.observe(Seen::BecameLeader {
                 partition: self.state.id,
-                leader_epoch,
+                leader_epoch: self.state.registration.leader_epoch,
                 log_end: self.state.replica.log_end(),
             });
         }
-        let input = Input::BecomeLeader {
-            leader_epoch,
-            partition_epoch,
-            isr: self.state.registration.isr.clone(),
-            replicas: self.state.registration.replicas.clone(),
-            adding: self.state.registration.adding_replicas.clone(),
-            eligible: [
-                &self.state.registration.elr[..],
-                &self.state.registration.last_known_elr,
-            ]
-            .concat(),
-        };
-        self.step(work, input, None);
+        self.step(work, role.input, None);
     }
 
     /// Returns whether this log can lead. Otherwise it starts anew after the records in the bucket, or loses

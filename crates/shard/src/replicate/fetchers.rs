@@ -12,7 +12,7 @@ use env::{Clock, Either, Env, race};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::Image;
-use partition::FetchPosition;
+use partition::{Ask, FetchPosition};
 use peers::{Link, LinkError};
 use protocol::fetch_request::ReplicaState;
 use protocol::fetch_response::PartitionData;
@@ -22,7 +22,7 @@ use types::{BrokerId, Mono, PartitionIndex, TopicPartition, sometimes};
 
 use super::disk_queue::{DiskQueue, Refusal, Waiting};
 use super::exchange::{Exchange, FollowUp};
-use super::session::{self, Ask, Session};
+use super::session::{self, Session};
 use super::unanswered::Wait;
 use super::window::{Load, Window};
 use super::{Replication, backoff_ms};

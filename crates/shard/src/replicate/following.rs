@@ -1,22 +1,23 @@
-//! A partition as a follower: what it asks the leader for, and what it does with the answers.
+//! A partition as a follower: the pauses, throttles and queues around the decisions of [`Fetching`].
 
 use std::collections::VecDeque;
 
 use env::Env;
-use partition::{Cut, EpochEnd, FetchPosition, LeaderAnswer, LeaderOffsets, ProducerRow, Role};
+use partition::{
+    Ask, Cut, EpochEnd, FetchPosition, Fetching, IsrView, LeaderAnswer, LeaderOffsets, Obstacles,
+    ProducerRow, Role,
+};
 use protocol::fetch_response::PartitionData;
 use storage::format::producer_snapshot;
 use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, sometimes};
 
-use super::{Ask, Demand, Fetchers, Lane, Waiting, backoff_ms};
+use super::{Demand, Fetchers, Lane, Waiting, backoff_ms};
 use crate::state::PartitionState;
 
 /// How often a paused follower checks whether the throttle lets it go on.
 const RECHECK_MS: i64 = 500;
 /// A partition that cannot be copied is logged after so many failures in a row.
 const FAILURES_TO_REPORT: u32 = 12;
-/// Producers wait for a follower that has just caught up. So it keeps its lane for so many answers.
-const GRACE_ANSWERS: u8 = 3;
 
 #[derive(Default)]
 pub(crate) struct Following {
@@ -24,16 +25,9 @@ pub(crate) struct Following {
     leader: Option<BrokerId>,
     paused_until: Option<Mono>,
     failures: u32,
-    /// Whether the last answers have left it behind the leader's high watermark.
-    is_behind: bool,
-    /// So many more such answers do not count.
-    grace: u8,
-    /// See [`stays_out_for_disk`].
-    pub stays_out: bool,
+    pub fetching: Fetching,
     /// Until then, its fetches do not count for the ISR.
     joins_after: Option<Mono>,
-    /// The leader may have proposed it for the ISR. Producers wait for it then, so its fetches must count.
-    may_be_joining: bool,
     /// The producers in the answer that has caused a cut.
     pub producers: Vec<ProducerRow>,
     /// The cut takes committed records, so they are copied first.
@@ -84,29 +78,20 @@ impl Following {
             sometimes!(Common: "a follower changes its leader");
             fetchers.remove(before, state.id);
         }
-        self.joins_after = leader.and_then(|_| self.join_delayed_until(state));
-        let is_outside =
-            leader.is_some() && !state.registration.isr.contains(&state.node.config.me);
-        state.driver.set_catches_up(is_outside);
+        let isr = state.isr();
+        self.joins_after = leader.and_then(|_| self.join_delayed_until(state, isr));
+        state.driver.set_catches_up(leader.is_some() && !isr.has_me);
         if let Some(leader) = leader {
-            let ask = self.ask(state);
-            self.may_be_joining |= is_outside
-                && ask.is_some_and(|it| it.counts_as_copied)
-                && state
-                    .node
-                    .config
-                    .replication
-                    .image()
-                    .is_active(state.node.config.me);
-            let catches_up = is_outside && !self.stays_out;
-            let has_backlog = catches_up && self.is_behind;
+            let (ask, config) = (self.ask(state, isr), &state.node.config);
+            let is_active = || config.replication.image().is_active(config.me);
+            self.fetching.asked(ask, isr, is_active);
             let demand = Demand {
                 ask,
                 waiting: Waiting {
                     bytes: self.waiting_bytes(state.replica.held_end()),
-                    catches_up,
+                    catches_up: self.fetching.catches_up(isr),
                 },
-                lane: if has_backlog {
+                lane: if self.fetching.has_backlog(isr) {
                     Lane::Backlog
                 } else {
                     Lane::Current
@@ -138,9 +123,9 @@ impl Following {
     ) {
         let (node, end) = (&state.node, state.replica.log_end());
         if copied.result.is_ok() {
-            self.note_distance(end.0 < data.high_watermark);
-            self.may_be_joining &= data.high_watermark <= asked.log_end.0;
-            if self.fills_disk(state) {
+            (self.fetching).answered(&state.replica, asked, NextOffset(data.high_watermark));
+            // A throttled replica leaves the disk to the others.
+            if self.fetching.has_backlog(state.isr()) && follower_rate(state).is_none() {
                 (node.config.replication.backlog).note(node.now().mono, join_delay_ms_max(state));
             }
         }
@@ -170,62 +155,28 @@ impl Following {
         }
     }
 
-    fn ask<E: Env>(&mut self, state: &PartitionState<E>) -> Option<Ask> {
+    fn ask<E: Env>(&mut self, state: &PartitionState<E>, isr: IsrView) -> Option<Ask> {
         if self.paused_until.is_none() {
             self.paused_until = throttled_until(state);
         }
-        self.stays_out = stays_out_for_disk(state);
-        // Only a fetch that counts tells an empty log to start anew. Such a log has nothing to free.
-        let is_empty = !state.replica.log_start().is_before(state.replica.log_end());
-        if self.paused_until.is_some() || (is_empty && self.stays_out) {
-            return None;
-        }
-        let counts_as_copied = is_empty || (!self.stays_out && self.joins_after.is_none());
-        let (at, high_watermark) = if state.condition.is_damaged() {
-            // A trial needs an answer even if there are no records, so it names no high watermark.
-            (
-                state.condition.trial().filter(|_| state.cut.is_none())?,
-                NextOffset(-1),
-            )
-        } else {
-            (
-                state.replica.fetch_position()?,
-                state.replica.told_high_watermark(),
-            )
+        (self.fetching).check_disk(isr, || state.lacks_room() || state.hangs());
+        let obstacles = Obstacles {
+            is_paused: self.paused_until.is_some(),
+            delays_join: self.joins_after.is_some(),
+            is_cutting: state.cut.is_some(),
+            has_failed_disk: !state.driver.is_sound(),
         };
-        (!at.is_ahead() || state.driver.is_sound()).then_some(Ask {
-            at,
-            high_watermark,
-            counts_as_copied,
-        })
+        (self.fetching).ask(&state.replica, &state.condition, obstacles)
     }
 
-    /// A partition that has too few replicas in sync, or only one, needs this one at once.
-    fn join_delayed_until<E: Env>(&self, state: &PartitionState<E>) -> Option<Mono> {
-        let (isr, shared) = (&state.registration.isr, &state.node.config.replication);
-        if isr.contains(&state.node.config.me) || self.may_be_joining {
+    fn join_delayed_until<E: Env>(&self, state: &PartitionState<E>, isr: IsrView) -> Option<Mono> {
+        if !self.fetching.is_unawaited(isr) {
             return None;
         }
-        let can_wait = isr.len() >= state.min_isr().max(2);
+        let (can_wait, shared) = (isr.can_wait(), &state.node.config.replication);
         let until = (shared.backlog).delays_until(state.node.now().mono, join_delay_ms_max(state));
         sometimes!(Uncommon: "a backlog keeps a replica out of the ISR" if can_wait && until.is_some());
         until.filter(|_| can_wait)
-    }
-
-    /// A throttled replica leaves the disk to the others, and one without room writes nothing.
-    fn fills_disk<E: Env>(&self, state: &PartitionState<E>) -> bool {
-        self.is_behind
-            && !self.stays_out
-            && !state.registration.isr.contains(&state.node.config.me)
-            && follower_rate(state).is_none()
-    }
-
-    fn note_distance(&mut self, is_behind: bool) {
-        self.is_behind = is_behind && self.grace == 0;
-        self.grace = match is_behind {
-            true => self.grace.saturating_sub(1),
-            false => GRACE_ANSWERS,
-        };
     }
 
     fn copied(&mut self, end: NextOffset, bytes: usize) {
@@ -240,14 +191,6 @@ impl Following {
             .front()
             .map_or(0, |(_, before)| self.copied_bytes - before)
     }
-}
-
-/// Whether the replica must not ask to join the ISR. An idle partition would take it back, and elect it.
-fn stays_out_for_disk<E: Env>(state: &PartitionState<E>) -> bool {
-    let isr = &state.registration.isr;
-    !isr.contains(&state.node.config.me)
-        && isr.len() >= state.min_isr()
-        && (state.lacks_room() || state.hangs())
 }
 
 fn throttled_until<E: Env>(state: &PartitionState<E>) -> Option<Mono> {

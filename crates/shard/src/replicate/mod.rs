@@ -49,7 +49,6 @@ use unanswered::Unanswered;
 pub(crate) use disk_queue::Waiting;
 pub(crate) use fetchers::{Demand, Fetched, Fetchers, Lane};
 pub use isr_changes::send_isr_changes;
-pub(crate) use session::Ask;
 
 /// The settings of a node that concern replication.
 pub struct ReplicationConfig {

@@ -2,32 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use partition::FetchPosition;
+use partition::Ask;
 use protocol::FetchRequest;
 use protocol::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use types::{LeaderEpoch, NextOffset, TopicPartition};
+use types::{LeaderEpoch, TopicPartition};
 
 use super::by_topic;
-
-/// What a fetch says about one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
-    pub at: FetchPosition,
-    pub high_watermark: NextOffset,
-    /// Whether the fetch may count for the ISR. If not, it names no log start.
-    pub counts_as_copied: bool,
-}
-
-impl Ask {
-    fn reads_like(&self, other: &Ask) -> bool {
-        self.at.reads_like(&other.at)
-            && *self
-                == Ask {
-                    at: self.at,
-                    ..*other
-                }
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Session {
@@ -152,7 +132,8 @@ pub(super) fn topics(
 
 #[cfg(test)]
 mod tests {
-    use types::{Offset, PartitionIndex, Uuid};
+    use partition::FetchPosition;
+    use types::{NextOffset, Offset, PartitionIndex, Uuid};
 
     use super::*;
 

@@ -4,10 +4,10 @@
 
 use env::Env;
 use metadata::PartitionRegistration;
-use partition::{Defect, Membership, Remedy, Report, Standing};
+use partition::{Defect, Membership, Remedy, Report};
 use types::{NextOffset, TopicPartition, sometimes};
 
-use super::{Node, PartitionState};
+use super::{Node, PartitionState, assignment};
 
 impl<E: Env> Node<E> {
     /// Reports `defect` if that is due. The periodic check repeats a report that gets lost.
@@ -44,25 +44,9 @@ impl<E: Env> Node<E> {
 
     pub fn membership(&self, registration: &PartitionRegistration) -> Membership {
         let (me, image) = (self.config.me, self.config.replication.image());
-        let eligible = || registration.isr.iter().chain(&registration.elr).copied();
-        let standing = if eligible().any(|id| id == me) {
-            Standing::Eligible
-        } else if registration.last_known_elr.contains(&me) {
-            Standing::LastKnown
-        } else {
-            Standing::Outside
-        };
         let may_have_log =
             |id| !image.lacks_directory(registration, id) || registration.awaits_disk_of(id);
-        Membership {
-            leader: registration.leader,
-            leader_epoch: registration.leader_epoch,
-            partition_epoch: registration.partition_epoch,
-            standing,
-            has_other_copy: (registration.replicas.iter()).any(|id| *id != me && may_have_log(*id)),
-            has_successor: eligible().any(|id| id != me && image.is_active(id)),
-            is_uncompared: registration.uncompared.contains(&me),
-        }
+        assignment(registration).membership(me, |id| image.is_active(id), may_have_log)
     }
 }
 

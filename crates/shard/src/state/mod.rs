@@ -19,7 +19,7 @@ use std::sync::Arc;
 use env::Env;
 use metadata::bucket::Head;
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Condition, Cut, Replica};
+use partition::{Assignment, Condition, Cut, IsrView, Replica};
 use protocol::Str;
 use storage::log::driver::LogDriver;
 use types::{LeaderEpoch, NextOffset, Offset, TopicPartition};
@@ -78,5 +78,27 @@ impl<E: Env> PartitionState<E> {
 
     pub fn min_isr(&self) -> usize {
         (self.config.min_insync_replicas as usize).min(self.registration.replication_factor())
+    }
+
+    pub fn isr(&self) -> IsrView {
+        IsrView {
+            has_me: self.registration.isr.contains(&self.node.config.me),
+            size: self.registration.isr.len(),
+            min_size: self.min_isr(),
+        }
+    }
+}
+
+pub(crate) fn assignment(it: &PartitionRegistration) -> Assignment<'_> {
+    Assignment {
+        leader: it.leader,
+        leader_epoch: it.leader_epoch,
+        partition_epoch: it.partition_epoch,
+        replicas: &it.replicas,
+        adding_replicas: &it.adding_replicas,
+        isr: &it.isr,
+        elr: &it.elr,
+        last_known_elr: &it.last_known_elr,
+        uncompared: &it.uncompared,
     }
 }
