@@ -1,4 +1,4 @@
-//! Runs the smallest scenarios. `cargo xtask ci` runs all of them, optimised, and hunts the bugs.
+//! Runs the stories and the smallest scenarios. `.ci/run all` runs all scenarios, optimized, and hunts the bugs.
 
 use kit::Verdict;
 
@@ -15,5 +15,16 @@ fn small_scenarios_are_clean() {
     ] {
         let scenario = all.iter().find(|it| it.name == name).expect("it exists");
         assert_eq!(scenario.run().verdict, Verdict::Clean, "{name}");
+    }
+}
+
+#[test]
+fn each_story_goes_as_it_is_saved() {
+    let models = ottla_specs::models();
+    assert!(models.stories().len() > 10);
+    for path in models.stories() {
+        if let Err(problem) = models.check_story(&path, false) {
+            panic!("{}: {problem}", path.display());
+        }
     }
 }

@@ -25,7 +25,7 @@ use member::{Kind, Member, Phase, REBALANCE_MS};
 
 #[must_use]
 pub fn models() -> Models {
-    Models::new([scenarios::all()])
+    Models::new(env!("CARGO_MANIFEST_DIR"), [scenarios::all()])
 }
 
 const ONE_OWNER: &str = "G1, G4: only one of the present and past owners of a partition can commit";

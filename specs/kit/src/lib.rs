@@ -15,7 +15,10 @@ pub mod parts;
 mod program;
 pub mod run;
 mod scenario;
+mod stories;
+mod transcript;
 
 pub use program::main;
 pub use run::{Outcome, Verdict};
 pub use scenario::{Models, Scenario};
+pub use transcript::{Told, Transcript};

@@ -95,7 +95,7 @@ pub type Bounds<E> = &'static [(u8, E)];
 
 /// How often each event of the bounds has happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
-pub struct Spent([u8; 16]);
+pub struct Spent([u8; 20]);
 
 impl Spent {
     /// The events that can still happen.

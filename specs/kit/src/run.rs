@@ -1,5 +1,6 @@
 //! Searches a model: every state, or random runs.
 
+use std::cell::{Cell, RefCell};
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,8 +9,13 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
 
+use crate::transcript::{Running, Words};
+
 /// The property that a panic of a core breaks.
 pub const CORE_CHECKS: &str = "the core's own checks hold";
+
+/// Without this, the compiler leaves out the search without a limit, and the explorer.
+pub(crate) const ALL_SEARCHES: bool = cfg!(feature = "all-searches");
 
 /// A search gives up after so many steps, before it runs out of memory.
 const STEPS_MAX: usize = 10_000_000;
@@ -20,7 +26,8 @@ pub enum Verdict {
     Clean,
     Broken {
         property: &'static str,
-        actions: Vec<String>,
+        /// The names of the steps, one in each line.
+        script: String,
     },
     /// The model should reach this situation.
     NeverSeen(&'static str),
@@ -38,25 +45,30 @@ pub struct Outcome {
 
 /// Visits all states breadth first, so the way to a broken property is short.
 /// Without a limit it goes depth first, which needs less memory, and uses all cores.
-pub(crate) fn check<M>(model: M, has_limit: bool) -> Outcome
+pub(crate) fn check<M>(model: M, words: &Words<M>, has_limit: bool) -> Outcome
 where
     M: Model + Send + Sync + 'static,
     M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
     M::Action: Clone + PartialEq + Debug + Send + Sync,
 {
     let builder = model.checker().finish_when(HasDiscoveries::AnyFailures);
-    if has_limit {
+    if has_limit || !ALL_SEARCHES {
         judge(
             &builder.target_state_count(STEPS_MAX).spawn_bfs().join(),
+            words,
             STEPS_MAX,
         )
     } else {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        judge(&builder.threads(cores).spawn_dfs().join(), usize::MAX)
+        judge(
+            &builder.threads(cores).spawn_dfs().join(),
+            words,
+            usize::MAX,
+        )
     }
 }
 
-fn judge<M>(checker: &impl Checker<M>, steps_max: usize) -> Outcome
+fn judge<M>(checker: &impl Checker<M>, words: &Words<M>, steps_max: usize) -> Outcome
 where
     M: Model<State: Clone + PartialEq, Action: Clone + PartialEq + Debug>,
 {
@@ -66,7 +78,7 @@ where
         .iter()
         .filter_map(|it| Some((it.name, found.remove(it.name)?.into_actions())));
     let verdict = match failures.min_by_key(|(_, actions)| actions.len()) {
-        Some((property, actions)) => broken(property, &actions),
+        Some((property, actions)) => broken(checker.model(), words, property, &actions),
         None if checker.state_count() >= steps_max => Verdict::GaveUp,
         None => {
             let missing = sometimes.iter().find(|it| !found.contains_key(it.name));
@@ -84,10 +96,10 @@ where
 ///
 /// Each run gives each kind of action its own weight. With equal weights, all faults would happen in
 /// the first steps, and no message would ever be very late.
-pub(crate) fn walk<M: Model>(model: &M, walks: u64) -> Outcome
+pub(crate) fn walk<M: Model>(model: &M, words: &Words<M>, walks: u64) -> Outcome
 where
     M::State: PartialEq,
-    M::Action: Clone + Debug,
+    M::Action: Clone + PartialEq,
 {
     let (always, mut unseen) = properties(model);
     let (mut states, mut depth) = (0, 0);
@@ -117,7 +129,7 @@ where
                 return Outcome {
                     states,
                     depth,
-                    verdict: broken(property.name, &taken),
+                    verdict: broken(model, words, property.name, &taken),
                 };
             }
             unseen.retain(|it| !(it.condition)(model, &state));
@@ -141,12 +153,36 @@ fn properties<M: Model>(model: &M) -> (Vec<Property<M>>, Vec<Property<M>>) {
     all.partition(|it| it.expectation != Expectation::Sometimes)
 }
 
-fn broken(property: &'static str, actions: &[impl Debug]) -> Verdict {
-    let actions = actions.iter().map(|it| format!("{it:?}")).collect();
-    Verdict::Broken { property, actions }
+fn broken<M>(model: &M, words: &Words<M>, property: &'static str, path: &[M::Action]) -> Verdict
+where
+    M: Model<Action: PartialEq>,
+{
+    let script = Running::new(model, words).name(path);
+    Verdict::Broken { property, script }
+}
+
+thread_local! {
+    static IS_IN_CORE: Cell<bool> = const { Cell::new(false) };
+    static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Runs a step of a core. Returns false if it panics.
 pub fn survives(step: impl FnOnce()) -> bool {
-    catch_unwind(AssertUnwindSafe(step)).is_ok()
+    let was_in_core = IS_IN_CORE.replace(true);
+    let survives = catch_unwind(AssertUnwindSafe(step)).is_ok();
+    IS_IN_CORE.set(was_in_core);
+    survives
+}
+
+/// A search meets the same panic of a core many times. It belongs below the last step of the counterexample.
+pub(crate) fn keep_panics_for_transcripts() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| match IS_IN_CORE.get() {
+        true => LAST_PANIC.set(Some(panic.to_string())),
+        false => print(panic),
+    }));
+}
+
+pub(crate) fn take_panic() -> Option<String> {
+    LAST_PANIC.take()
 }

@@ -2,10 +2,12 @@
 
 use std::fmt::{Debug, Display};
 use std::hash::Hash;
+use std::path::{Path, PathBuf};
 
 use stateright::Model;
 
-use crate::run::{Outcome, check, walk};
+use crate::run::{ALL_SEARCHES, Outcome, check, walk};
+use crate::transcript::{Running, SCENARIO, Told, Transcript, Words, tell};
 
 /// What the crate of a model offers. Those of several crates can be collected.
 #[derive(Default)]
@@ -16,11 +18,13 @@ pub struct Models {
 }
 
 impl Models {
+    /// `folder` is that of the crate.
     #[must_use]
-    pub fn new(scenarios: impl IntoIterator<Item = Vec<Scenario>>) -> Models {
+    pub fn new(folder: &'static str, scenarios: impl IntoIterator<Item = Vec<Scenario>>) -> Models {
+        let all = scenarios.into_iter().flatten();
         Models {
-            scenarios: scenarios.into_iter().flatten().collect(),
-            ..Models::default()
+            scenarios: all.map(|it| Scenario { folder, ..it }).collect(),
+            specified: Vec::new(),
         }
     }
 }
@@ -41,18 +45,61 @@ pub struct Scenario {
     pub must_kill: &'static [&'static str],
     /// The number of random runs, if the bounds are too large to visit every state.
     pub walks: Option<u64>,
+    /// Whether it is quick enough to run after each edit.
+    pub is_small: bool,
     has_limit: bool,
+    folder: &'static str,
     model: Box<dyn Subject>,
 }
 
 impl Scenario {
-    pub fn new(name: &'static str, model: impl Subject + 'static) -> Scenario {
+    pub fn new<M: Checkable>(name: &'static str, model: M) -> Scenario {
+        let (words, unbounded) = (Words::default(), model.clone());
+        Scenario::of(
+            name,
+            Box::new(Worded {
+                model,
+                unbounded,
+                words,
+            }),
+        )
+    }
+
+    /// The same for a model that has words for its transcripts.
+    pub fn told<M: Checkable + Told>(name: &'static str, model: M) -> Scenario {
+        let (words, unbounded) = (
+            Words {
+                say: M::say,
+                show: M::show,
+            },
+            model.unbounded(),
+        );
+        Scenario::of(
+            name,
+            Box::new(Worded {
+                model,
+                unbounded,
+                words,
+            }),
+        )
+    }
+
+    fn of(name: &'static str, model: Box<dyn Subject>) -> Scenario {
         Scenario {
             name,
             must_kill: &[],
             walks: None,
+            is_small: false,
             has_limit: true,
-            model: Box::new(model),
+            folder: "",
+            model,
+        }
+    }
+
+    pub fn small(self) -> Scenario {
+        Scenario {
+            is_small: true,
+            ..self
         }
     }
 
@@ -79,7 +126,7 @@ impl Scenario {
 
     #[must_use]
     pub fn bounds(&self) -> String {
-        self.model.to_string()
+        self.model.bounds()
     }
 
     /// Searches until a property is broken, or to the end.
@@ -88,32 +135,83 @@ impl Scenario {
         self.model.run(self.walks, self.has_limit)
     }
 
+    /// Takes the steps in `script` from the start of this scenario.
+    #[must_use]
+    pub fn tell(&self, script: &str) -> Transcript {
+        self.model.tell(script)
+    }
+
+    /// The story for the script of a [`Verdict`](crate::Verdict).
+    #[must_use]
+    pub fn counterexample(&self, script: &str) -> String {
+        self.tell(&format!("{SCENARIO}{}\n{script}", self.name))
+            .text
+    }
+
+    pub(crate) fn stories_folder(&self) -> PathBuf {
+        Path::new(self.folder).join("stories")
+    }
+
     /// Serves stateright's explorer. Does not return.
     pub fn explore(&self, address: &str) {
         self.model.explore(address);
     }
 }
 
-/// A model of any type. It displays its bounds.
-pub trait Subject: Display {
-    fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome;
-    fn explore(&self, address: &str);
+/// A model that stateright can search. It displays its bounds.
+pub trait Checkable:
+    Model<
+        State: Clone + Hash + PartialEq + Debug + Send + Sync,
+        Action: Clone + PartialEq + Debug + Send + Sync,
+    > + Clone
+    + Display
+    + Send
+    + Sync
+    + 'static
+{
 }
 
-impl<M> Subject for M
+impl<M> Checkable for M
 where
     M: Model + Clone + Display + Send + Sync + 'static,
     M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
     M::Action: Clone + PartialEq + Debug + Send + Sync,
 {
+}
+
+/// A model of any type.
+trait Subject {
+    fn bounds(&self) -> String;
+    fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome;
+    fn tell(&self, script: &str) -> Transcript;
+    fn explore(&self, address: &str);
+}
+
+struct Worded<M: Model> {
+    model: M,
+    unbounded: M,
+    words: Words<M>,
+}
+
+impl<M: Checkable> Subject for Worded<M> {
+    fn bounds(&self) -> String {
+        self.model.to_string()
+    }
+
     fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome {
         match walks {
-            Some(walks) => walk(self, walks),
-            None => check(self.clone(), has_limit),
+            Some(walks) => walk(&self.model, &self.words, walks),
+            None => check(self.model.clone(), &self.words, has_limit),
         }
     }
 
+    fn tell(&self, script: &str) -> Transcript {
+        tell(&mut Running::new(&self.unbounded, &self.words), script)
+    }
+
     fn explore(&self, address: &str) {
-        self.clone().checker().serve(address);
+        if ALL_SEARCHES {
+            self.model.clone().checker().serve(address);
+        }
     }
 }

@@ -8,9 +8,12 @@ use kit::Models;
 
 #[must_use]
 pub fn models() -> Models {
-    Models::new([
-        sweeps::scenarios(),
-        floors::scenarios(),
-        promotion::scenarios(),
-    ])
+    Models::new(
+        env!("CARGO_MANIFEST_DIR"),
+        [
+            sweeps::scenarios(),
+            floors::scenarios(),
+            promotion::scenarios(),
+        ],
+    )
 }

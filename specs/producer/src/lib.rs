@@ -23,7 +23,7 @@ use types::{
 
 #[must_use]
 pub fn models() -> Models {
-    Models::new([scenarios()])
+    Models::new(env!("CARGO_MANIFEST_DIR"), [scenarios()])
 }
 
 const ME: BrokerId = BrokerId(1);

@@ -7,6 +7,7 @@ mod lone_voter;
 mod network;
 mod node;
 mod scenarios;
+mod words;
 
 use std::fmt;
 
@@ -24,9 +25,10 @@ use self::node::{Entry, Node};
 
 #[must_use]
 pub fn models() -> Models {
+    let folder = env!("CARGO_MANIFEST_DIR");
     Models {
-        specified: scenarios::all(true),
-        ..Models::new([lone_voter::scenarios(), scenarios::all(false)])
+        specified: Models::new(folder, [scenarios::all(true)]).scenarios,
+        ..Models::new(folder, [lone_voter::scenarios(), scenarios::all(false)])
     }
 }
 

@@ -21,7 +21,7 @@ use super::{
 /// An epoch has one leader, so epoch and offset identify an entry.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Entry {
-    epoch: LeaderEpoch,
+    pub epoch: LeaderEpoch,
     voters: Option<VoterSet>,
 }
 

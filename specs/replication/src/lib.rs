@@ -9,6 +9,7 @@
 mod control;
 mod node;
 mod scenarios;
+mod words;
 
 use std::fmt;
 
@@ -26,9 +27,10 @@ use self::node::{Node, Record};
 
 #[must_use]
 pub fn models() -> Models {
+    let folder = env!("CARGO_MANIFEST_DIR");
     Models {
-        specified: scenarios::all(true),
-        ..Models::new([scenarios::all(false)])
+        specified: Models::new(folder, [scenarios::all(true)]).scenarios,
+        ..Models::new(folder, [scenarios::all(false)])
     }
 }
 

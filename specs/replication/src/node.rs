@@ -30,7 +30,7 @@ pub(super) struct Record {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Node {
     pub log: Vec<Record>,
-    synced: usize,
+    pub synced: usize,
     pub is_slow: bool,
     pub is_damaged: bool,
     pub had_old_disk: bool,

@@ -19,7 +19,7 @@ use world::{Grant, World};
 
 #[must_use]
 pub fn models() -> Models {
-    Models::new([scenarios::all()])
+    Models::new(env!("CARGO_MANIFEST_DIR"), [scenarios::all()])
 }
 
 const ONE_HOLDER: &str = "SH2: a leader lets one member hold a record, and only that one end it";

@@ -7,5 +7,8 @@ use kit::Models;
 
 #[must_use]
 pub fn models() -> Models {
-    Models::new([compaction::scenarios(), writes::scenarios()])
+    Models::new(
+        env!("CARGO_MANIFEST_DIR"),
+        [compaction::scenarios(), writes::scenarios()],
+    )
 }

@@ -21,7 +21,10 @@ use world::{Message, World};
 
 #[must_use]
 pub fn models() -> Models {
-    Models::new([scenarios::all(), stable_offset::scenarios()])
+    Models::new(
+        env!("CARGO_MANIFEST_DIR"),
+        [scenarios::all(), stable_offset::scenarios()],
+    )
 }
 
 const ATOMIC: &str = "T1, T11: all markers and answers of a transaction agree";
