@@ -8,6 +8,7 @@
 )]
 
 mod bench;
+mod check;
 mod ci;
 mod codegen;
 mod conformance;
@@ -35,6 +36,9 @@ usage: cargo xtask COMMAND
   ci quick              the same up to the lints
   ci all                every check, on optimized builds: all clients, seeds, models and planted bugs
   ci [all] from STEP    go on after a failure, from the step of this name
+  check SUBJECT         the stories and the small models of replication, quorum, groups or transactions;
+                        then --accept saves new states in the stories, or MODEL... runs those models instead;
+                        --seeds [COUNT] goes on to the simulator
   properties            `cargo test`, with new cases for the property tests
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
   plant                 write target/planted, a copy of the sources in which bugs can be switched on
@@ -77,6 +81,7 @@ fn run(args: &[&str]) -> Result<()> {
         ["ci", "all"] => ci::run(&root, ci::Extent::All, None),
         ["ci", "all", "from", step] => ci::run(&root, ci::Extent::All, Some(step)),
         ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
+        ["check", subject, options @ ..] => check::run(&root, subject, options),
         ["properties"] => ci::properties(&root),
         ["hunt", ..] => simulator::run(&root, args),
         ["plant"] => Planted::write(&root).map(|it| println!("{}", it.dir.display())),

@@ -11,9 +11,10 @@ use crate::{as_from_a_shell, cargo, command};
 pub(crate) const BUILD: &str = "build --quiet --profile sim -p ottla-sim -p ottla-specs --bins \
     --features ottla-sim/tripwire";
 
-/// Builds the programs of [`BUILD`], and returns the path of one.
+/// Builds one program of [`BUILD`], and returns its path.
 fn built(root: &Path, program: &str) -> Result<PathBuf> {
-    cargo(root, &BUILD.split(' ').collect::<Vec<_>>())?;
+    let line = BUILD.replace("--bins", &format!("--bin {program}"));
+    cargo(root, &line.split(' ').collect::<Vec<_>>())?;
     Ok(path_of(root, program))
 }
 

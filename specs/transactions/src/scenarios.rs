@@ -31,9 +31,9 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["txn-end-keeps-epoch", "txn-opens-without-verification", "txn-batch-overtakes-verification", "txn-other-epoch-counts-as-verified", "txn-completes-twice", "txn-accepts-higher-epoch", "txn-further-partitions-are-not-stored", "txn-old-epoch-can-end-it", "txn-refuses-repeated-end"]),
         Scenario::new("m5-late-marker", model(2, 2, 0, &[(1, LateMarker), (1, FailOver), (1, Reload)]))
             .kills(&["txn-late-marker-ends-next", "txn-refuses-repeated-marker", "txn-counts-markers-of-old-coordinator", "txn-prepared-is-never-finished", "txn-loads-each-partition-as-zero", "txn-loaded-ones-never-time-out", "txn-failed-marker-is-not-repeated"]),
-        Scenario::new("m5-zombie", model(2, 2, 0, &[(1, Successor), (1, Timeout)]))
+        Scenario::new("m5-zombie", model(2, 2, 0, &[(1, Successor), (1, Timeout)])).small()
             .kills(&["txn-new-producer-inherits-version", "txn-aborts-without-new-epoch"]),
-        Scenario::new("m5-last-epoch", model(2, 2, 32766, &[(1, LoseAnswer), (1, Timeout), (1, FailOver)]))
+        Scenario::new("m5-last-epoch", model(2, 2, 32766, &[(1, LoseAnswer), (1, Timeout), (1, FailOver)])).small()
             .kills(&["txn-keeps-id-after-last-epoch", "txn-last-markers-have-next-id"]),
         Scenario::new("m5-v1-late-batch", model(1, 1, 0, &[(1, GiveUp), (1, Duplicate), (1, Elect), (1, LateMarker)]))
             .kills(&["txn-marker-during-verification-goes-unnoticed", "txn-counts-verification-of-old-leader-epoch"]),
