@@ -1,7 +1,7 @@
 //! A mutex without poisoning, like the unstable `std::sync::nonpoison::Mutex`.
 //!
-//! A panic of a node's task ends the node. Connectors and operators, whose panics are caught, leave
-//! no guarded value half changed. So a poisoned lock would only add a second panic to the first.
+//! A panic of a node's task ends the node. A panic in a connection, a connector or an operator must
+//! end only that one, and a poisoned lock would pass it on to all others that share the lock.
 
 use std::sync::{MutexGuard, PoisonError, TryLockError};
 
