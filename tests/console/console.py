@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Installs Playwright and Chromium, and tests the console with them. README.md describes the tests.
 
-  console.py [screens] [rights] [schemas] [connectors] [links] [scale]
+  console.py [screens] [actions] [rights] [schemas] [connectors] [links] [scale]
 """
 
 import os

@@ -57,9 +57,15 @@ export async function rights(site) {
     return { Cookie: answer.headers["set-cookie"][0].split(";")[0], "X-Ottla-Token": answer.json().token };
   });
   const { reads, changes } = calls();
+  const [{ id: topic_id }] = await site.ottla("topic describe salaries");
+  const buttons = (expected) => until(async () => {
+    const all = await site.scope().locator("button:not(th button, .tools button, .choice button)").evaluateAll((found) => found.map((it) => it.ariaLabel ?? it.textContent.trim()));
+    assert.deepEqual(all, expected);
+  });
   /** Arguments that fit every call, and aim at what only admin may use. */
   const aim = {
     topic: "salaries", group: "payroll", partition: 0, offset: 0, to: "end", older_than: "0s", principal: "alice", operation: "read", resource: "topic:salaries",
+    topic_id, before: "end", id: "payroll-1", name: "admin",
   };
   const query = new URLSearchParams(aim);
 
@@ -139,18 +145,18 @@ export async function rights(site) {
     async "alice sees and does only what her rule allows"() {
       await logIn("alice", "wonderland");
       await site.sees("CLUSTER_AUTHORIZATION_FAILED");
+      await site.sees("This needs the permission DescribeConfigs on the cluster");
       await site.look("refused");
       await site.visit("overview");
       await site.sees("The details need the right Describe");
       await site.look("overview-alice");
       await site.visit("topics");
       await site.shows("Topics", [0], ["orders"]);
+      await buttons([]);
       await site.click("orders", "link");
       await site.shows("Records", [4], ["an order"]);
-      await site.click("Produce");
-      await site.click("Produce");
-      await site.sees("AUTHORIZATION_FAILED");
-      await site.click("Cancel");
+      await buttons([]);
+      await site.look("topic-alice");
 
       const [alice, admin] = [await session("alice", "wonderland"), await session("admin", "sesame")];
       await until(async () => assert.deepEqual((await api("groups", admin)).json()[0].lags, { orders: 1, salaries: 2 }));
@@ -164,17 +170,15 @@ export async function rights(site) {
         else assert.ok([403, 404].includes(status), `${name}: ${status} ${text}`);
       }
       assert.equal((await api("nodes", alice)).json(), null);
-      const [{ id }] = await site.ottla("topic describe salaries");
-      const particular = {
-        "topic/create": { topic: "new" },
-        "topic/delete": { id },
-        "transactions/abort": { id: "payroll-1" },
-        "group/seek": { offsets: [{ topic: "orders", partition: 0, offset: 1 }] },
+      const particular = { "topic/create": { topic: "new" }, "group/seek": { topic: "orders", partition: "0" } };
+      const body = {
+        ...aim, key: "producer_byte_rate", value: "1", partitions: 2, producer: 0, open_from: 0, password: "mine", is_new: false, operations: "all", deny: false, host: "*", user: "alice",
+        rows: [], offsets: [0, 0], deliveries: 1,
       };
-      const body = { ...aim, key: "producer_byte_rate", value: "1", partitions: 2, producer: 0, open_from: 0, name: "admin", password: "mine", is_new: false, operations: "all", deny: false, host: "*", user: "alice" };
       for (const name of changes) {
         const { status, text } = await api(name, alice, name === "produce" ? { topic: "orders" } : { ...body, ...particular[name] });
         assert.ok(status === 403 || (status === 404 && name === "transactions/abort-hanging"), `${name}: ${status} ${text}`);
+        if (status === 403) assert.match(text, /needs the permission/, name);
       }
 
       // With these rights she learns the names, but no records and no offsets of groups.
@@ -188,17 +192,37 @@ export async function rights(site) {
     async "a share group needs Describe to be seen, and Read to be changed"() {
       await site.ottla("group share seek packers --to start --topic orders --yes");
       const [alice, group] = [await session("alice", "wonderland"), "packers"];
+      const [seek, release] = [{ group, to: "end" }, { group, partition: 0, offsets: [0, 0], deliveries: 1 }];
+      const { effect: shown, rows } = (await api(`group/plan?${new URLSearchParams(seek)}`, await session("admin", "sesame"))).json();
       const statuses = async () => [
         await api(`group?group=${group}`, alice),
-        await api("group/release", alice, { group, topic: "orders", partition: 0 }),
-        await api("group/seek", alice, { group, offsets: [{ topic: "orders", partition: 0, offset: 1 }] }),
+        await api("group/release", alice, { ...release, topic: "orders" }),
+        await api("group/seek", alice, { ...seek, shown, rows }),
       ].map((it) => it.status);
       assert.deepEqual(await statuses(), [403, 403, 403]);
       await site.ottla("acl create alice describe group:packers");
       assert.deepEqual(await statuses(), [200, 403, 403]);
       await site.ottla("acl create alice read group:packers");
       assert.deepEqual(await statuses(), [200, 200, 200]);
-      assert.equal((await api("group/release", alice, { group, topic: "salaries", partition: 0 })).status, 403);
+      assert.equal((await api("group/release", alice, { ...release, topic: "salaries" })).status, 403);
+    },
+
+    async "buttons follow the permissions, and a refusal names the one that is missing"() {
+      await site.visit("groups/packers");
+      await buttons(["Reset offsets"]);
+      await site.sees("This needs the permission DescribeConfigs on the group packers");
+      await site.look("group-alice");
+      await site.ottla("acl create alice delete topic:orders");
+      await site.visit("topics/orders");
+      await buttons(["Delete", "Delete records"]);
+      await site.click("Delete");
+      await site.fill({ "Type the name of the topic": "orders" });
+      await site.sees("deleted with 1 record");
+      await site.ottla("acl delete alice delete topic:orders --yes");
+      await site.refuses("Delete topic", "This needs the permission Delete on the topic orders");
+      await site.look("delete-refused");
+      await site.click("Cancel");
+      await buttons([]);
     },
 
     async "a lost right stops a live tail, and a new password ends the session"() {
@@ -210,6 +234,67 @@ export async function rights(site) {
       assert.equal(await site.page.getByText("too late").count(), 0);
       await site.ottla("user passwd alice --password-file password");
       await site.page.getByRole("heading", { name: "Log in" }).waitFor();
+      await site.sees("Your user has got a new password");
+      await site.look("session-ended");
+    },
+
+    async "typed names are trimmed, and lists are refused"() {
+      await site.visit("access");
+      await logIn("admin", "sesame");
+      await site.click("Create user");
+      await site.fill({ Name: "dan, carl", Password: "castle" });
+      await site.refuses("Create", "looks like several names");
+      await site.fill({ Name: "carl " });
+      await site.confirm("Create");
+      assert.deepEqual((await site.ottla("user list")).map((it) => it.name), ["admin", "alice", "carl"]);
+      await site.click("Rights", "link");
+      await site.click("Add rule");
+      await site.fill({ User: "dan, carl", Name: " orders ", Read: true });
+      await site.refuses("Add", "looks like several names");
+      await site.fill({ User: "carl " });
+      await site.confirm("Add");
+      assert.ok((await site.ottla("acl check carl read topic:orders")).allowed);
+      await site.click("Quotas", "link");
+      await site.click("Set quota");
+      await site.fill({ User: " carl ", "Limit on each broker": "1000" });
+      await site.confirm("Set");
+      await site.click("Change the quota");
+      await site.ottla("quota set --user carl producer_byte_rate=2000");
+      await site.refuses("Set", "This quota was set to 2000 meanwhile");
+      await site.click("Cancel");
+      assert.deepEqual((await site.ottla("quota describe")).map((it) => [it.user, it.value]), [["carl", 2000]]);
+    },
+
+    async "the deletion of a user hits only the user and the rules that were shown"() {
+      await site.visit("access");
+      await site.click("Delete the user carl");
+      await site.shows("Rules to delete", [0], ["Allow User:carl Read on Topic orders"]);
+      await site.ottla("acl create carl write topic:orders");
+      await site.refuses("Delete", "which was not shown");
+      await site.table("Rules to delete", (rows) => assert.equal(rows.length, 2));
+      await site.ottla("user delete carl --yes");
+      await site.ottla("user create carl --password-file password");
+      await site.refuses("Delete", "was created again");
+      await site.click("Cancel");
+      await site.page.getByRole("button", { name: "Log out" }).click();
+    },
+
+    async "an administrator is warned before locking herself out"() {
+      await site.ottla("acl create carl alter cluster");
+      await site.visit("access/rights");
+      await logIn("carl", "sesame");
+      await site.page.getByRole("row", { name: "User:carl" }).getByRole("button").click();
+      await site.refuses("Delete", "You lose the permission Alter on the cluster");
+      await site.click("Cancel");
+      await site.click("Cancel");
+      await site.click("Users", "link");
+      await site.click("Delete the user carl");
+      await site.sees("You are logged in as this user");
+      assert.ok(await site.scope().getByRole("button", { name: "Delete", exact: true }).isDisabled());
+      await site.fill({ "Type the name of your user": "carl" });
+      await site.look("user-delete-own");
+      await site.confirm("Delete");
+      await site.sees("Your user was deleted");
     },
 
     async "another machine needs a known name, and rules that do not depend on its address"() {
@@ -229,12 +314,16 @@ export async function rights(site) {
     },
 
     async "a read-only console changes nothing"() {
+      const old = await session("admin", "sesame");
       node.child.kill();
       await once(node.child, "exit");
       node = await site.serve("--config=node.properties -Xottla.console.mode=read-only");
       const admin = await session("admin", "sesame");
       for (const name of changes) assert.match((await api(name, admin, aim)).text, /read-only/, name);
       await site.open(`http://${node.http}`);
+      // The node has another port, so the token of the old one must be copied.
+      await site.page.evaluate((token) => localStorage.setItem("ottla-token", token), old["X-Ottla-Token"]);
+      await site.sees("The node has restarted");
       await site.visit("topics/salaries");
       await logIn("admin", "sesame");
       await site.shows("Records", [4], ["top secret"]);

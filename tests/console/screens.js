@@ -298,8 +298,8 @@ export async function screens(site) {
       await site.click("Reset offsets");
       await site.sees("Stop its consumers first");
       await site.click("Cancel");
-      const body = { group: "billing", offsets: [{ topic: "orders", partition: 0, offset: 0 }] };
-      assert.equal((await request(`${site.origin}/api/v1/group/seek`, { body, headers: { "X-Ottla-Token": "none" } })).status, 409);
+      const body = { group: "billing", to: "start", rows: [] };
+      assert.match((await request(`${site.origin}/api/v1/group/seek`, { body, headers: { "X-Ottla-Token": "none" } })).text, /"status":409.*has 1 member/);
 
       await site.visit("groups");
       await site.click("audit/eu#1", "link");

@@ -101,39 +101,47 @@ pub async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<Acl>, Failure> {
         .map_err(|error| Failure::client("listing ACLs", &error))
 }
 
-pub async fn create(admin: &mut Admin<TokioEnv>, args: &Create) -> Result<Vec<Acl>> {
-    let mut acls = Vec::new();
-    for Target(resource, pattern, name) in &args.resources {
-        if name != WILDCARD && name.contains(WILDCARD) {
-            return Err(
-                Failure::usage(format!("{name}: a * can stand only at the end of a name")).into(),
-            );
-        }
-        if *resource == Resource::Topic && name.contains(',') {
-            return Err(Failure::usage(format!(
-                "{name}: write topic:A topic:B for several topics"
-            ))
-            .into());
-        }
-        for operation in &args.operations.0 {
-            if *operation != Operation::All {
-                check_fit(*operation, *resource)?;
+impl Create {
+    pub fn acls(&self) -> Result<Vec<Acl>> {
+        let mut acls = Vec::new();
+        for Target(resource, pattern, name) in &self.resources {
+            if name != WILDCARD && name.contains(WILDCARD) {
+                return Err(Failure::usage(format!(
+                    "{name}: a * can stand only at the end of a name"
+                ))
+                .into());
             }
-            acls.push(Acl {
-                resource: *resource,
-                pattern: *pattern,
-                name: name.into(),
-                principal: args.principal.clone(),
-                host: (&args.host).into(),
-                operation: *operation,
-                permission: if args.deny {
-                    Permission::Deny
-                } else {
-                    Permission::Allow
-                },
-            });
+            if *resource == Resource::Topic && name.contains(',') {
+                return Err(Failure::usage(format!(
+                    "{name}: write topic:A topic:B for several topics"
+                ))
+                .into());
+            }
+            for operation in &self.operations.0 {
+                if *operation != Operation::All {
+                    check_fit(*operation, *resource)?;
+                }
+                acls.push(Acl {
+                    resource: *resource,
+                    pattern: *pattern,
+                    name: name.into(),
+                    principal: self.principal.clone(),
+                    host: (&self.host).into(),
+                    operation: *operation,
+                    permission: if self.deny {
+                        Permission::Deny
+                    } else {
+                        Permission::Allow
+                    },
+                });
+            }
         }
+        Ok(acls)
     }
+}
+
+pub async fn create(admin: &mut Admin<TokioEnv>, args: &Create) -> Result<Vec<Acl>> {
+    let acls = args.acls()?;
     admin
         .create_acls(&acls)
         .await

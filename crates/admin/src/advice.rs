@@ -100,10 +100,11 @@ const ADVICE: &[Advice] = advice! {
     TOPIC_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the topic.",
         "Ask an administrator for the right on the topic (`ottla acl create`): Read to consume, Write to produce, Create to \
-         create it. The broker's log names what it refused.";
+         create it, Delete to delete it or its records, Alter to add partitions, AlterConfigs to change settings. The broker's log names what it refused.";
     GROUP_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the group.",
-        "Ask an administrator for the right on the group (`ottla acl create`): Read to consume.";
+        "Ask an administrator for the right on the group (`ottla acl create`): Describe to see it, Read to consume or to \
+         set its offsets, Delete to delete it.";
     CLUSTER_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the cluster.",
         "Ask an administrator for the right (`ottla acl create`). A producer needs only Write on its topic. For other \

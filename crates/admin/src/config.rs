@@ -14,7 +14,7 @@ use types::ErrorCode;
 
 use crate::exit::{Exit, Failure};
 use crate::output::rows;
-use crate::when;
+use crate::units;
 
 rows! {
     /// A setting of a running cluster.
@@ -214,15 +214,13 @@ fn source(number: i8) -> &'static str {
 /// The new value of each key; `None` resets it.
 pub type Changes = BTreeMap<String, Option<String>>;
 
-/// The changes of a command. Milliseconds may be written as a duration: `retention.ms=7d`.
+/// The changes of a command. Milliseconds and bytes may have a unit: `retention.ms=7d`, `retention.bytes=1GB`.
 ///
 /// # Errors
 /// A key is named twice.
 pub fn changes(set: &[(String, String)], unset: &[String]) -> Result<Changes, Failure> {
-    let value = |key: &str, value: &str| match when::duration_ms(value) {
-        // A plain number is in milliseconds here.
-        Ok(ms) if key.ends_with(".ms") && value.parse::<i64>().is_err() => ms.to_string(),
-        _ => value.to_owned(),
+    let value = |key: &str, text: &str| {
+        units::plain(key, text).map_or_else(|| text.to_owned(), |it| it.to_string())
     };
     let set = set.iter().map(|(key, text)| (key, Some(value(key, text))));
     let mut changes = BTreeMap::new();

@@ -8,6 +8,7 @@ use clap::Args;
 use tokio::sync::oneshot;
 
 use crate::connect::Deadline;
+use crate::effect::{Effect, Excess};
 use crate::exit::{Exit, Failure, Tally};
 use crate::output::{self, Lines, Output, Row, tell};
 use crate::stakes::Stakes;
@@ -46,11 +47,27 @@ impl Consent {
                 .next("`--yes` confirms, `--dry-run` only shows the plan")
                 .into());
         }
-        let answer = deadline.while_asking(answer("Continue? [y/N] ")).await?;
+        ask("Continue? [y/N] ", deadline).await?;
         self.was_asked.set(true);
-        match answer.trim().to_ascii_lowercase().as_str() {
-            "y" | "yes" => Ok(true),
-            _ => Err(Failure::new(Exit::Precondition, "nothing was changed: not confirmed").into()),
+        Ok(true)
+    }
+
+    /// Whether a person has read the plan. Then it is old: make it again, and call [`Consent::again`].
+    pub fn was_asked(&self) -> bool {
+        self.was_asked.get()
+    }
+
+    /// Fails if the action would hit other objects than were shown. If only the harm has grown, it asks once more.
+    pub async fn again(&self, shown: &Effect, now: &Effect, deadline: &Deadline) -> Result<()> {
+        match now.beyond(shown) {
+            None => Ok(()),
+            Some(Excess::More(what)) => {
+                tell!("{what}");
+                ask("Continue, even if that grows further? [y/N] ", deadline).await
+            }
+            Some(other) => Err(Failure::from(other)
+                .next("run the command again to see the new plan")
+                .into()),
         }
     }
 
@@ -96,6 +113,25 @@ impl Forcible {
             tell!("warning: {need}");
         }
         Ok(())
+    }
+
+    /// As [`Consent::again`]. It also fails if a topic is needed by now.
+    pub async fn again(&self, shown: &Stakes, now: &Stakes, deadline: &Deadline) -> Result<()> {
+        if !self.force {
+            now.check_needs()?;
+        }
+        self.consent
+            .again(&shown.effect(), &now.effect(), deadline)
+            .await
+    }
+}
+
+/// Fails unless the answer is yes.
+async fn ask(question: &str, deadline: &Deadline) -> Result<()> {
+    let answer = deadline.while_asking(answer(question)).await?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::new(Exit::Precondition, "nothing was changed: not confirmed").into()),
     }
 }
 

@@ -6,12 +6,13 @@
 //! |---|---|
 //! | `output`, `progress`, `confirm`, `stderr` | results, status lines, questions and messages |
 //! | `exit`, `advice` | exit codes and errors, with what to do next |
-//! | `arguments`, `completion`, `address`, `range`, `when` | options and their values |
+//! | `arguments`, `completion`, `address`, `range`, `units`, `when` | options and their values |
 //! | `connect` | connections, profiles and deadlines |
 //! | `settings_file`, `text_file` | files that people write |
 //! | `formats`, `input`, `internal_topics` | records as text |
 //! | `acl`, `cluster`, `config`, `group`, `link`, `quota`, `topic`, `txn`, `user` | operations that several crates use |
 //! | `stakes` | the records that an action would destroy, and the topics that must stay |
+//! | `effect` | whether a confirmed action still does what its plan has shown |
 //! | `schemas` | the schema registry of a command, and records that have a schema |
 //! | `ids`, `process`, `owner` | random ids; the limit on open files; the user who writes into a data directory |
 
@@ -36,6 +37,7 @@ pub mod completion;
 pub mod config;
 pub mod confirm;
 pub mod connect;
+pub mod effect;
 pub mod exit;
 pub mod formats;
 pub mod group;
@@ -56,5 +58,6 @@ pub mod stderr;
 pub mod text_file;
 pub mod topic;
 pub mod txn;
+mod units;
 pub mod user;
 pub mod when;

@@ -23,6 +23,9 @@ use crate::output::{rows, tell};
 /// A controller refuses a request that deletes more than 10,000.
 const RULES_PER_REQUEST_MAX: usize = 1_000;
 
+/// A warning before the sender deletes its own user.
+pub const OWN_USER: &str = "you are logged in as this user: you cannot log in again until another administrator creates it anew";
+
 rows! {
     /// A user.
     struct User {

@@ -154,7 +154,11 @@ pub fn run(args: &UserArgs, output: Output) -> Result<Exit> {
                     true => Rules::default(),
                     false => Rules::of(admin, name).await?,
                 };
-                if consent.to(&plan(name, &rules), deadline).await? {
+                let mut plan = plan(name, &rules);
+                if user::mechanism_of(admin, name).is_some() {
+                    plan = format!("{}\n{}", plan.trim_end(), user::OWN_USER);
+                }
+                if consent.to(&plan, deadline).await? {
                     user::delete(admin, name, hashes, &rules.deleted).await?;
                     let count = counted(rules.deleted.len(), "rule");
                     tell!("deleted {name}, with its sessions, its tokens and {count}");

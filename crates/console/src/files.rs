@@ -13,10 +13,11 @@ const FILES: &[(&str, &[u8])] = files! {
     "index.html" "icon.svg" "theme.css" "layout.css" "parts.css"
     "main.js" "api.js" "format.js" "router.js"
     "parts/basics.js" "parts/chart.js" "parts/dialog.js" "parts/icons.js" "parts/palette.js" "parts/settings.js"
-    "parts/table.js"
+    "parts/plan.js" "parts/table.js"
     "screens/access.js" "screens/connectors.js" "screens/group.js" "screens/groups.js" "screens/links.js" "screens/login.js" "screens/nodes.js"
     "screens/overview.js" "screens/produce.js" "screens/queue.js" "screens/record.js" "screens/records.js"
     "screens/schemas.js" "screens/timeline.js" "screens/topic.js" "screens/topics.js" "screens/transactions.js"
+    "screens/letters.js" "screens/members.js" "screens/reset.js" "screens/trim.js"
     "vendor/hooks.js" "vendor/htm.js" "vendor/preact.js"
 };
 

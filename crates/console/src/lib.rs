@@ -12,6 +12,7 @@
 //! | `worker` | the thread of the API, and its limits |
 //! | `sessions` | logins |
 //! | `user` | the ACLs of a user, for what the brokers do not serve |
+//! | `rights` | the permissions that each call needs |
 //! | `api` | one file for each screen |
 //! | `search` | reads and filters records |
 //! | `schemas` | the schema registry, with the rights of a user |
@@ -36,6 +37,7 @@ mod gate;
 mod routes;
 
 mod problem;
+mod rights;
 mod sessions;
 mod user;
 mod worker;

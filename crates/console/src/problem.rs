@@ -10,8 +10,8 @@ pub(super) struct Problem {
     pub status: StatusCode,
     message: String,
     next: Option<String>,
-    /// The records that the request would delete. It must be repeated with `confirmed`.
-    stakes: Vec<String>,
+    /// The plan of a change that the user has yet to confirm.
+    stakes: Option<Box<Value>>,
 }
 
 impl Problem {
@@ -20,7 +20,7 @@ impl Problem {
             status,
             message: message.into(),
             next: None,
-            stakes: Vec::new(),
+            stakes: None,
         }
     }
 
@@ -28,13 +28,17 @@ impl Problem {
         Problem::new(StatusCode::BAD_REQUEST, why.to_string())
     }
 
-    pub fn unconfirmed(stakes: Vec<String>) -> Problem {
-        let why = "nothing was changed: this deletes records, and needs confirmation";
-        Problem {
-            stakes,
-            ..Problem::new(StatusCode::CONFLICT, why)
-                .next("repeat the request with \"confirmed\": true")
+    pub fn with_stakes(mut self, plan: Value) -> Problem {
+        self.stakes = Some(Box::new(plan));
+        self
+    }
+
+    /// Names the permission in a refusal of the brokers, in the place of general advice.
+    pub fn lacking(mut self, permission: impl FnOnce() -> Option<String>) -> Problem {
+        if self.status == StatusCode::FORBIDDEN && self.message.contains("_AUTHORIZATION_FAILED") {
+            self.next = permission().or(self.next);
         }
+        self
     }
 
     pub fn next(mut self, next: &str) -> Problem {
@@ -45,8 +49,8 @@ impl Problem {
     pub fn json(&self) -> Value {
         let mut json =
             json!({ "status": self.status.as_u16(), "error": self.message, "next": self.next });
-        if !self.stakes.is_empty() {
-            json["stakes"] = json!(self.stakes);
+        if let Some(plan) = &self.stakes {
+            json["stakes"] = json!(plan);
         }
         json
     }
@@ -72,7 +76,7 @@ impl From<Failure> for Problem {
             message: failure.message,
             // Advice about an option of a command is of no use in a browser.
             next: failure.next.filter(|it| !it.contains("`--")),
-            stakes: Vec::new(),
+            stakes: None,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! request also needs the token, which only the page that has logged in knows.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,15 +16,17 @@ use broker::SaslConfig;
 use client::{Admin, ClientOptions, Credentials};
 use env_tokio::TokioEnv;
 use metadata::Image;
-use security::acl::WILDCARD;
 use security::sasl::Mechanism;
 use security::sasl::scram::Credential;
 use security::{Principal, Secret};
 
 use super::gate::TOKEN_HEADER;
 use super::problem::{Attempt as _, Problem};
+use super::user::has_rule_with_address;
 
 pub(super) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// What a page sends before a login, and after a logout.
+const NO_TOKEN: &str = "none";
 const SESSIONS_MAX: usize = 256;
 const SESSIONS_OF_USER_MAX: usize = 8;
 /// Each login is a line in the audit log, so a session keeps some connections.
@@ -57,6 +60,20 @@ impl Session {
 
     pub fn user(&self) -> Option<&str> {
         Some(&self.options.security.sasl.as_ref()?.user)
+    }
+
+    pub fn principal(&self) -> Principal {
+        self.user().map_or(Principal::ANONYMOUS, Principal::user)
+    }
+
+    /// Why the session cannot go on.
+    fn end(&self, image: &Image) -> Option<&'static str> {
+        match stored(&self.options, image) {
+            _ if self.began.elapsed() >= LIFETIME => Some("a session lasts 12 hours"),
+            now if now == self.stored => None,
+            Some(_) => Some("your user has got a new password"),
+            None => Some("your user was deleted"),
+        }
     }
 
     /// A client that has logged in.
@@ -95,12 +112,7 @@ impl Session {
 
     /// The brokers see the node's address, and not that of the browser. So they would apply the wrong rules.
     pub fn check_remote(&self, image: &Image) -> Result<(), Problem> {
-        let principal = self.user().map_or(Principal::ANONYMOUS, Principal::user);
-        let depends_on_address = image.security().acls.iter().any(|(_, acl)| {
-            acl.host != WILDCARD
-                && (acl.principal == principal || acl.principal == Principal::EVERYONE)
-        });
-        match depends_on_address {
+        match has_rule_with_address(image, &self.principal()) {
             false => Ok(()),
             true => Err(Problem::new(
                 StatusCode::FORBIDDEN,
@@ -150,6 +162,8 @@ pub(super) struct Sessions {
     pub cookie_name: String,
     /// The oldest comes first.
     all: RefCell<Vec<Rc<Session>>>,
+    /// The tokens of the sessions that have ended last, with the reasons.
+    ended: RefCell<VecDeque<(Secret, &'static str)>>,
 }
 
 impl Sessions {
@@ -157,6 +171,7 @@ impl Sessions {
         Sessions {
             cookie_name: format!("ottla-{port}"),
             all: RefCell::default(),
+            ended: RefCell::default(),
         }
     }
 
@@ -166,9 +181,12 @@ impl Sessions {
             .filter(|it| all[*it].user() == session.user())
             .collect();
         if own.len() >= SESSIONS_OF_USER_MAX {
-            all.remove(own[0]);
+            self.note_end(
+                &all.remove(own[0]),
+                "your user has too many newer sessions on this node",
+            );
         } else if all.len() >= SESSIONS_MAX {
-            all.remove(0);
+            self.note_end(&all.remove(0), "this node has too many newer sessions");
         }
         all.push(session);
     }
@@ -195,7 +213,28 @@ impl Sessions {
     pub fn expire(&self, image: &Image) {
         self.all.borrow_mut().retain(|it| {
             it.close_idle();
-            it.began.elapsed() < LIFETIME && it.stored == stored(&it.options, image)
+            let end = it.end(image).inspect(|why| self.note_end(it, why));
+            end.is_none()
         });
+    }
+
+    fn note_end(&self, session: &Session, why: &'static str) {
+        let mut ended = self.ended.borrow_mut();
+        ended.push_front((session.token.clone(), why));
+        ended.truncate(SESSIONS_MAX);
+    }
+
+    /// Why a request has no session. `None` if its page has not logged in.
+    pub fn why_ended(&self, headers: &HeaderMap) -> Option<&'static str> {
+        let token = headers.get(TOKEN_HEADER)?.to_str().ok();
+        let token = Secret::new(token.filter(|it| *it != NO_TOKEN)?);
+        let ended = self.ended.borrow();
+        Some(match ended.iter().find(|it| it.0 == token) {
+            Some((_, why)) => why,
+            None if self.all.borrow().iter().any(|it| it.token == token) => {
+                "the browser no longer has its cookie"
+            }
+            None => "the node has restarted, or the session is very old",
+        })
     }
 }

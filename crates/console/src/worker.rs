@@ -19,7 +19,6 @@ use client::ClientOptions;
 use env::{Either, race};
 use env_tokio::{Runtime, RuntimeOptions, TokioEnv, Workers};
 use http::Peer;
-use security::Principal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -194,11 +193,7 @@ impl Worker {
         self.node.history.note_visit();
         let mut admin = session.connect(&self.env).await?;
         let input = api::input(job)?;
-        let user = User {
-            principal: session.user().map_or(Principal::ANONYMOUS, Principal::user),
-            address: job.peer.address.ip().to_canonical(),
-            monitor: self.node.monitor.clone(),
-        };
+        let user = self.user(&session, job);
         let schemas = self
             .node
             .host
@@ -223,14 +218,19 @@ impl Worker {
             input,
             body: &job.body,
         };
-        let result = match is_post {
-            true => api::change(name, call).await,
-            false => api::read(name, call).await,
-        };
+        let result = api::answer(name, is_post, call).await;
         if !matches!(&result, Err(it) if it.status == StatusCode::SERVICE_UNAVAILABLE) {
             session.keep(admin);
         }
         Ok(http::json(StatusCode::OK, &result?))
+    }
+
+    fn user(&self, session: &Session, job: &Job) -> User {
+        User {
+            principal: session.principal(),
+            address: job.peer.address.ip().to_canonical(),
+            monitor: self.node.monitor.clone(),
+        }
     }
 
     fn anonymous(&self) -> Result<&Rc<Session>, Problem> {
@@ -267,7 +267,9 @@ impl Worker {
             "read_only": self.node.config.is_read_only,
             "closed": self.anonymous.as_ref().err(),
             "needs_login": session.is_none(),
+            "ended": session.is_none().then(|| self.sessions.why_ended(&job.head.headers)),
             "user": session.as_ref().and_then(|it| it.user()),
+            "may": session.as_ref().map(|it| self.user(it, job).cluster_offers()),
             "securing_lines": (!open.is_empty()).then_some(&self.node.config.securing_lines),
             "open_listeners": open,
         })

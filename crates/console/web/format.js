@@ -20,11 +20,25 @@ export const bytes = known((value) => {
   return `${amount.toFixed(power && amount < 100 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB"][power]}`;
 });
 
+const TIME_UNITS = [[86_400_000, "day"], [3_600_000, "hour"], [60_000, "minute"], [1000, "second"]];
+
+/** Rounded, for a time that was measured. */
 export const duration = known((ms) => {
-  const units = [[86_400_000, "day"], [3_600_000, "hour"], [60_000, "minute"], [1000, "second"]];
-  const [size, name] = units.find(([size]) => ms >= 2 * size || ms === size) ?? units.at(-1);
+  const [size, name] = TIME_UNITS.find(([size]) => ms >= 2 * size || ms === size) ?? TIME_UNITS.at(-1);
   return counted(Math.round(Math.max(0, ms) / size), name);
 });
+
+/** In the largest unit that leaves no rest. A setting is shown so: 60 hours are not 3 days. */
+export const exactDuration = known((ms) => {
+  const [size, name] = TIME_UNITS.find(([size]) => ms >= size && ms % size === 0) ?? [1, "millisecond"];
+  return counted(ms / size, name);
+});
+
+export function exactBytes(value) {
+  const units = ["T", "G", "M", "K"].flatMap((it, at) => [[1024 ** (4 - at), `${it}iB`], [1000 ** (4 - at), `${it}B`]]);
+  const [size, name] = units.find(([size]) => value >= size && value % size === 0) ?? [];
+  return size ? `${number(value / size)} ${name}` : value < 1024 ? counted(value, "byte") : `about ${bytes(value)}`;
+}
 
 export function clock(ms, hasSeconds = true) {
   const at = new Date(ms);

@@ -27,3 +27,15 @@ export function useRoute() {
   }, []);
   return route;
 }
+
+/** The query of the URL as state, for a filter. A change replaces the entry of the browser's history, so Back skips the typed letters. */
+export function useWishes() {
+  const { path, query } = useRoute();
+  const [wishes, setWishes] = useState(query);
+  useEffect(() => setWishes(query), [query]);
+  const wish = (changed) => {
+    setWishes({ ...wishes, ...changed });
+    history.replaceState(null, "", link(path, { ...wishes, ...changed }));
+  };
+  return [wishes, wish];
+}

@@ -23,8 +23,8 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["topic", "alter"] => Vec::<topic::Altered>::shape(),
         ["topic", "delete"] => Vec::<topic::Deleted>::shape(),
         ["topic", "add-partitions"] => Vec::<topic::Grown>::shape(),
-        ["topic", "trim"] => Vec::<topic::Trimmed>::shape(),
-        ["topic", "redrive"] => Vec::<topic::Redriven>::shape(),
+        ["topic", "trim"] => Vec::<admin::topic::trim::Trimmed>::shape(),
+        ["topic", "redrive"] => Vec::<admin::topic::redrive::Redriven>::shape(),
         ["topic", "offsets"] => Vec::<topic::Offsets>::shape(),
         ["group", "list"] | ["group", "share", "list"] => {
             Vec::<admin::group::list::ListedGroup>::shape()

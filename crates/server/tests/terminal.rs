@@ -59,6 +59,58 @@ fn only_a_yes_is_a_yes() {
     assert!(!there(&node, "orders"));
 }
 
+#[test]
+fn a_confirmation_covers_only_what_was_shown() {
+    let node = Node::start();
+    let fill = || {
+        node.ask_with(&["produce", "orders"], b"a\nb\nc\n")
+            .expect(0)
+    };
+    let create = || {
+        node.ask(&["topic", "create", "orders", "-p", "1"])
+            .expect(0);
+        fill();
+    };
+    create();
+    for args in [
+        &["topic", "trim", "orders", "--before", "end"][..],
+        &["topic", "alter", "orders", "-c", "retention.ms=7"],
+        &["topic", "delete", "orders"],
+    ] {
+        let mut asked = asking(&node, args);
+        node.ask(&["topic", "delete", "orders", "--yes"]).expect(0);
+        create();
+        asked.press("y\n");
+        let ran = asked.end();
+        assert_eq!(ran.code, 7, "{}", ran.stderr);
+        assert!(ran.stderr.contains("created again"), "{}", ran.stderr);
+    }
+
+    let seek = |to| {
+        node.ask(&[
+            "group", "seek", "billing", "--to", to, "--topic", "orders", "--yes",
+        ])
+        .expect(0);
+    };
+    seek("0");
+    let mut asked = asking(&node, &["group", "seek", "billing", "--to", "current+1"]);
+    seek("1");
+    asked.press("y\n");
+    asked.end().expect(0);
+    let group = node
+        .ask(&["group", "describe", "billing", "--output", "json"])
+        .json();
+    assert_eq!(group[0]["partitions"][0]["committed"], 2);
+
+    let mut asked = asking(&node, &["topic", "delete", "orders"]);
+    fill();
+    asked.press("y\n");
+    asked.await_text("from 3 to 6");
+    asked.press("n\n");
+    assert_eq!(asked.end().code, 7);
+    assert!(there(&node, "orders"));
+}
+
 /// A question stops the clock. Otherwise somebody confirms, and the command deletes the topic and reports a timeout.
 #[test]
 fn an_answer_may_take_longer_than_the_command() {

@@ -1,6 +1,6 @@
 //! Plans and commits new offsets for a group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use client::group::admin::GroupDescription;
@@ -13,6 +13,7 @@ use types::Offset;
 use super::Selection;
 use super::share::SHARE;
 use super::show::committed;
+use crate::effect::Effect;
 use crate::exit::{Exit, Failure, Tally};
 use crate::output::{command, counted, rows, tell};
 use crate::range::{self, Point};
@@ -20,6 +21,7 @@ use crate::topic::{find, partitions_of};
 
 rows! {
     /// An offset that was set, or would be with `--dry-run`.
+    #[derive(serde::Deserialize)]
     struct NewOffset {
         /// Name of the group.
         group: String => "GROUP",
@@ -34,6 +36,23 @@ rows! {
         /// Whether nothing was changed.
         dry_run: bool,
     }
+}
+
+impl NewOffset {
+    pub fn at(&self) -> TopicPartition {
+        TopicPartition::new(self.topic.as_str(), self.partition)
+    }
+}
+
+/// The offsets that a seek would set.
+#[derive(Default)]
+pub struct SeekPlan {
+    pub rows: Vec<NewOffset>,
+    /// How many records the group would read again.
+    pub repeated: i64,
+    /// How many records it would never read.
+    pub skipped: i64,
+    pub effect: Effect,
 }
 
 /// The value of `--to`.
@@ -104,8 +123,9 @@ pub async fn set_offsets(
     admin: &mut Admin<TokioEnv>,
     group: &Str,
     is_share: bool,
-    offsets: BTreeMap<TopicPartition, Offset>,
+    rows: &[NewOffset],
 ) -> Result<BTreeMap<TopicPartition, client::Result<()>>, Failure> {
+    let offsets = BTreeMap::from_iter(rows.iter().map(|it| (it.at(), Offset(it.offset))));
     let failure = |error: client::Error| {
         Failure::client(&format!("setting the offsets of group {group}"), &error)
     };
@@ -138,15 +158,19 @@ pub async fn set_offsets(
     results.map_err(failure)
 }
 
-/// The offsets that a seek would set. There are none if `tally` gets a failure.
+/// The plan has no rows if `tally` gets a failure.
+///
+/// `shown` has the rows of a plan that the user has confirmed. A shift starts at the offsets that the group has now.
+/// Any other target stops at the offsets that were shown, so the end does not skip records that have arrived since.
 pub async fn plan_seek(
     admin: &mut Admin<TokioEnv>,
     group: &Str,
     is_share: bool,
     target: Target,
     selections: &[Selection],
+    shown: &[NewOffset],
     tally: &mut Tally,
-) -> Result<Vec<NewOffset>> {
+) -> Result<SeekPlan> {
     let before = committed(admin, group, is_share).await?;
     let mut partitions: Vec<TopicPartition> = Vec::new();
     for selection in selections {
@@ -158,7 +182,7 @@ pub async fn plan_seek(
         partitions = before.keys().cloned().collect();
     }
     if tally.exit() != Exit::Ok {
-        return Ok(Vec::new());
+        return Ok(SeekPlan::default());
     }
     if partitions.is_empty() {
         let text = format!("group {group} has no committed offsets");
@@ -170,7 +194,16 @@ pub async fn plan_seek(
     admin.cluster().require_current_offsets();
     let ends = range::ends(admin, &partitions, isolation).await?;
     let offsets = match target {
-        Target::Point(point) => range::resolve(admin, &ends, point, isolation).await?,
+        Target::Point(point) => {
+            let mut offsets = range::resolve(admin, &ends, point, isolation).await?;
+            for row in shown {
+                let at = row.at();
+                if let Some((offset, ends)) = offsets.get_mut(&at).zip(ends.get(&at)) {
+                    *offset = row.offset.max(ends.start).min(*offset);
+                }
+            }
+            offsets
+        }
         Target::Shift(by) => {
             let mut offsets = BTreeMap::new();
             for (at, ends) in &ends {
@@ -189,18 +222,44 @@ pub async fn plan_seek(
             offsets
         }
     };
-    let rows: Vec<NewOffset> = offsets
-        .iter()
-        .map(|(at, offset)| NewOffset {
-            group: group.to_string(),
-            topic: at.topic.to_string(),
-            partition: at.partition,
-            before: before.get(at).map(|committed| committed.offset.0),
-            offset: *offset,
-            dry_run: true,
-        })
-        .collect();
-    Ok(rows)
+    let mut plan = SeekPlan::default();
+    let names = BTreeSet::from_iter(offsets.keys().map(|at| at.topic.to_string()));
+    for topic in find(admin, &Vec::from_iter(names), tally).await? {
+        plan.effect.topic(&topic);
+    }
+    for (at, offset) in offsets {
+        let before = before.get(&at).map(|committed| committed.offset.0);
+        // Records that retention has deleted cannot be skipped.
+        let moved = before.map_or(0, |it| offset - it.max(ends[&at].start));
+        plan.add(
+            moved,
+            NewOffset {
+                group: group.to_string(),
+                topic: at.topic.to_string(),
+                partition: at.partition,
+                before,
+                offset,
+                dry_run: true,
+            },
+        );
+    }
+    Ok(plan)
+}
+
+impl SeekPlan {
+    fn add(&mut self, moved: i64, row: NewOffset) {
+        let (repeated, skipped, topic) = ((-moved).max(0), moved.max(0), &row.topic);
+        self.repeated += repeated;
+        self.skipped += skipped;
+        for (what, count) in [
+            ("partitions to reset", 1),
+            ("records to read again", repeated),
+            ("records to skip", skipped),
+        ] {
+            self.effect.count(format!("{what} in {topic}"), Some(count));
+        }
+        self.rows.push(row);
+    }
 }
 
 #[cfg(test)]

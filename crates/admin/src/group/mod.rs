@@ -1,6 +1,7 @@
 //! Groups, and the partitions of a group that an operation is limited to.
 
 pub mod change;
+pub mod delete;
 pub mod lag;
 pub mod list;
 pub mod share;

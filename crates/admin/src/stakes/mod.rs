@@ -25,10 +25,11 @@ use types::ErrorCode;
 use self::needs::Need;
 use crate::cluster::if_answered;
 use crate::config::Changes;
+use crate::effect::Effect;
 use crate::exit::{Exit, Failure};
 use crate::output::{Cell as _, Size, counted};
 
-pub use self::settings::can_destroy;
+pub use self::settings::{can_destroy, tiny_retention};
 
 /// A plan names so many losses. A default of all brokers can concern thousands of topics.
 const LINES_MAX: usize = 20;
@@ -167,6 +168,17 @@ impl Stakes {
         }
     }
 
+    pub fn effect(&self) -> Effect {
+        let mut effect = Effect::default();
+        for it in &self.losses {
+            effect.count(
+                format!("records to delete in {}", it.topic_name()),
+                it.records,
+            );
+        }
+        effect
+    }
+
     /// How many records a topic loses. `None` if that is unknown.
     pub fn records_of(&self, topic: &str) -> Option<i64> {
         let own = (self.losses.iter()).filter(|it| it.topic.as_deref() == Some(topic));
@@ -188,9 +200,15 @@ impl Stakes {
     }
 }
 
+impl Loss {
+    fn topic_name(&self) -> &str {
+        (self.topic.as_deref()).unwrap_or("topics that you may not see")
+    }
+}
+
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let topic = (self.topic.as_deref()).unwrap_or("topics that you may not see");
+        let topic = self.topic_name();
         match (self.records, self.cause) {
             (None, _) => write!(f, "{topic}: an unknown number of records")?,
             (Some(count), Cause::Deletion | Cause::Trim) => {

@@ -69,7 +69,7 @@ pub async fn of_topics(admin: &mut Admin<TokioEnv>, topics: &BTreeSet<Str>) -> V
 }
 
 /// Those of `topics` whose records are the state of a part, so that it needs all of them.
-pub(super) async fn of_records(admin: &mut Admin<TokioEnv>, topics: &BTreeSet<Str>) -> Vec<Need> {
+pub async fn of_records(admin: &mut Admin<TokioEnv>, topics: &BTreeSet<Str>) -> Vec<Need> {
     let mut needs = Vec::from_iter(topics.iter().filter_map(of_cluster));
     needs.extend(of_groups(admin, topics).await);
     needs

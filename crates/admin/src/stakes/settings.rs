@@ -10,6 +10,7 @@ use std::time::Duration;
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
+use jiff::SignedDuration;
 use metadata::TopicConfig;
 use metadata::configs::resolve::{Configs, Layers, Source, broker_key_of_topic_key, family};
 use protocol::Str;
@@ -18,6 +19,7 @@ use security::acl::Operation;
 use super::{Cause, Exposure, all_names};
 use crate::cluster::{if_answered, if_answered_within, may};
 use crate::config::Changes;
+use crate::output::{Cell as _, Size};
 
 /// The keys of a topic that decide which records it keeps.
 const KEYS: [&str; 15] = [
@@ -65,6 +67,26 @@ enum Level {
 /// Whether a change of this key of a topic can destroy records.
 pub fn can_destroy(key: &str) -> bool {
     KEYS.contains(&key)
+}
+
+/// Warnings about a retention so small that it may have the wrong unit. It harms the records that are yet to come, so
+/// no count shows it.
+pub fn tiny_retention(changes: &Changes) -> Vec<String> {
+    let warning = |(key, value): (&String, &Option<String>)| {
+        let value: u32 = value.as_ref()?.trim().parse().ok()?;
+        match key.strip_prefix("log.").unwrap_or(key) {
+            RETENTION_MS if value < 3_600_000 => Some(format!(
+                "`{key}` counts milliseconds: each record can be deleted {:#} after it is written, even if nobody has read it",
+                SignedDuration::from_millis(value.into())
+            )),
+            "retention.bytes" if value < 1 << 20 => Some(format!(
+                "`{key}` counts bytes: all but {} of each partition can be deleted, even if nobody has read it",
+                Size(value.into()).cell()
+            )),
+            _ => None,
+        }
+    };
+    changes.iter().filter_map(warning).collect()
 }
 
 fn broker_keys() -> Vec<&'static str> {

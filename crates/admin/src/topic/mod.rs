@@ -1,16 +1,24 @@
 //! Finds topics and their partitions.
 
+pub mod redrive;
 pub mod show;
 pub mod sizes;
 pub mod tiers;
+pub mod trim;
 
 use anyhow::Result;
 use client::{Admin, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use metadata::configs;
 use protocol::Str;
+use types::Uuid;
 
+use crate::effect::{Excess, created_again};
 use crate::exit::{Exit, Failure, Tally};
+
+/// The largest request. The topic's `max.message.bytes` decides how large a record may be, so this is as much as a broker
+/// accepts: `socket.request.max.bytes`, with some space for the header of the request.
+pub const REQUEST_BYTES_MAX: usize = (100 << 20) - (64 << 10);
 
 /// All topics.
 pub async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<Topic>> {
@@ -51,6 +59,24 @@ pub async fn find(
         }
     }
     Ok(topics)
+}
+
+/// The topic of this name, unless it is another one than the user was shown.
+pub async fn find_again(admin: &mut Admin<TokioEnv>, name: &str, id: Uuid) -> Result<Topic> {
+    let topic = find_one(admin, name).await?;
+    match topic.id == id {
+        true => Ok(topic),
+        false => Err(Failure::from(Excess::Other(created_again(name))).into()),
+    }
+}
+
+pub async fn find_one(admin: &mut Admin<TokioEnv>, name: &str) -> Result<Topic> {
+    let mut tally = Tally::quiet();
+    let mut found = find(admin, &[name.to_owned()], &mut tally).await?;
+    tally.result()?;
+    Ok(found
+        .pop()
+        .expect("a topic is found, or counted as a failure"))
 }
 
 /// The known name that is most similar to a misspelt one.

@@ -1,5 +1,6 @@
 //! Transactions and their producers.
 
+pub mod abort;
 pub mod producers;
 pub mod show;
 mod witness;

@@ -12,6 +12,7 @@ use admin::exit::{Exit, Failure};
 use admin::output::{self, Output, command, counted, rows, tell};
 use admin::stakes::{Action, at_stake};
 use admin::topic::show::replication;
+use admin::topic::{find_again, find_one};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::Admin;
@@ -303,7 +304,19 @@ pub(crate) async fn apply_and_tell(
     let action = Action::Configure(std::slice::from_ref(&resource), changes);
     let stakes = deadline.suspended(at_stake(admin, action)).await;
     approval.check(&stakes)?;
+    let shown = match is_topic && !stakes.losses.is_empty() {
+        // The right to change its settings does not include the right to describe a topic.
+        true => find_one(admin, &topic).await.ok(),
+        false => None,
+    };
     if approval.consent.to_lose(&stakes, deadline).await? {
+        if approval.consent.was_asked() {
+            if let Some(shown) = shown {
+                find_again(admin, &topic, shown.id).await?;
+            }
+            let now = deadline.suspended(at_stake(admin, action)).await;
+            approval.again(&stakes, &now, deadline).await?;
+        }
         apply(admin, &resource, changes, what, false).await?;
     }
     for setting in &before {

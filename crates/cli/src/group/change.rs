@@ -5,22 +5,24 @@ use std::collections::BTreeMap;
 use admin::completion;
 use admin::confirm::Consent;
 use admin::connect::Deadline;
+use admin::effect::Effect;
 use admin::exit::{Exit, Failure, Tally};
-use admin::group::Selection;
 use admin::group::change::{
-    Target, find_group, has_members, is_share, plan_seek, refuse_members, set_offsets, target,
+    NewOffset, SeekPlan, Target, find_group, has_members, is_share, plan_seek, refuse_members,
+    set_offsets, target,
 };
 use admin::group::lag::uncommitted;
 use admin::group::share::SHARE;
-use admin::group::show::{committed, share_offsets};
+use admin::group::show::committed;
+use admin::group::{self, Selection};
 use admin::output::{self, Output, command, counted, lines, rows, tell};
 use admin::range::Point;
 use anyhow::Result;
 use clap::Args;
+use client::group::admin::GroupDescription;
 use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
-use types::Offset;
 
 /// Set the committed offsets of a group. The group must have no members: stop its consumers first.
 #[derive(Debug, Args)]
@@ -127,12 +129,20 @@ pub(super) async fn seek(
         .map_or(wants_share, |it| it.group_type == SHARE);
     refuse_members(admin, &group, args.consent.dry_run).await?;
     let mut tally = Tally::default();
-    let mut rows = plan_seek(admin, &group, is_share, target, &args.topic, &mut tally).await?;
+    let shown = plan_seek(
+        admin,
+        &group,
+        is_share,
+        target,
+        &args.topic,
+        &[],
+        &mut tally,
+    );
+    let SeekPlan {
+        mut rows, effect, ..
+    } = shown.await?;
     if tally.exit() != Exit::Ok {
         return Ok(tally.exit());
-    }
-    for row in &mut rows {
-        row.dry_run = args.consent.dry_run;
     }
     if output.is_text() {
         if found.is_none() && rows.iter().all(|it| it.before.is_none()) {
@@ -143,10 +153,7 @@ pub(super) async fn seek(
         {
             tell!("a partition that has no offset {wanted} gets its start or its end");
         }
-        let set = Vec::from_iter(
-            rows.iter()
-                .map(|it| TopicPartition::new(it.topic.as_str(), it.partition)),
-        );
+        let set = Vec::from_iter(rows.iter().map(NewOffset::at));
         if args.topic.is_empty()
             && let count @ 1.. = uncommitted(admin, &set, &[]).await
         {
@@ -162,11 +169,34 @@ pub(super) async fn seek(
         output::list(output, &rows)?;
         return Ok(Exit::Ok);
     }
-    let offsets = rows.iter().map(|row| {
-        let at = TopicPartition::new(row.topic.as_str(), row.partition);
-        (at, Offset(row.offset))
-    });
-    let results = set_offsets(admin, &group, is_share, offsets.collect()).await?;
+    if args.consent.was_asked() {
+        let now = plan_seek(
+            admin,
+            &group,
+            is_share,
+            target,
+            &args.topic,
+            &rows,
+            &mut tally,
+        )
+        .await?;
+        if tally.exit() != Exit::Ok {
+            return Ok(tally.exit());
+        }
+        args.consent.again(&effect, &now.effect, deadline).await?;
+        if now.rows != rows {
+            let table = output::table(Output::Table, &now.rows);
+            tell!(
+                "the offsets have moved since the plan:\n{}",
+                output::Lines(table.trim_end())
+            );
+        }
+        rows = now.rows;
+    }
+    for row in &mut rows {
+        row.dry_run = false;
+    }
+    let results = set_offsets(admin, &group, is_share, &rows).await?;
     let rows = succeeded(results, rows, &mut tally, "setting the offset of", |row| {
         (row.topic.as_str(), row.partition)
     });
@@ -190,17 +220,17 @@ fn succeeded<R>(
     rows
 }
 
-/// The tasks that a share group leaves behind. A new group of its name skips them by default.
-async fn unfinished(admin: &mut Admin<TokioEnv>, group: &Str) -> String {
-    let offsets = share_offsets(admin, group).await.ok();
-    let count = offsets.and_then(|all| {
-        let started = all.values().filter(|it| it.start.is_some());
-        started.map(|it| it.lag).sum::<Option<i64>>()
-    });
-    match count {
-        Some(count) => counted(count, "unfinished record"),
-        None => "an unknown number of unfinished records".to_owned(),
-    }
+/// The line of a group in the plan of a deletion.
+async fn deletion(
+    admin: &mut Admin<TokioEnv>,
+    group: &GroupDescription,
+    effect: &mut Effect,
+) -> String {
+    group::delete::plan(admin, group, effect).await;
+    let tasks = group::delete::unfinished(admin, group, effect).await;
+    let tasks = tasks.map_or_else(String::new, |it| format!(", {it}"));
+    let members = counted(group.members.len(), "member");
+    lines!("  {}: {}, {members}{tasks}\n", group.id, group.state)
 }
 
 /// With `wants_share`, groups of other types are refused.
@@ -214,7 +244,7 @@ pub(super) async fn delete(
     let mut tally = Tally::default();
     let ids: Vec<Str> = args.groups.iter().map(Str::from).collect();
     let mut plan = String::from("These groups will be deleted with their offsets:\n");
-    let mut found = Vec::new();
+    let (mut found, mut shown) = (Vec::new(), Effect::default());
     for (id, result) in admin.describe_groups(&ids).await {
         match result {
             Ok(group) => {
@@ -222,15 +252,7 @@ pub(super) async fn delete(
                     tally.failed(&failure);
                     continue;
                 }
-                let tasks = match group.group_type == SHARE {
-                    true => format!(", {}", unfinished(admin, &id).await),
-                    false => String::new(),
-                };
-                plan.push_str(&lines!(
-                    "  {id}: {}, {}{tasks}\n",
-                    group.state,
-                    counted(group.members.len(), "member")
-                ));
+                plan.push_str(&deletion(admin, &group, &mut shown).await);
                 if args.consent.dry_run && !group.members.is_empty() {
                     let failure = has_members(&id, group.members.len(), "it can only be deleted");
                     tell!("ottla: {failure}");
@@ -251,6 +273,19 @@ pub(super) async fn delete(
     if !args.consent.to(&plan, deadline).await? {
         output::list(output, &found.iter().map(row).collect::<Vec<_>>())?;
         return Ok(tally.exit());
+    }
+    if args.consent.was_asked() {
+        let mut now = Effect::default();
+        // The deletion reports a group that cannot be described.
+        for group in admin
+            .describe_groups(&found)
+            .await
+            .into_iter()
+            .flat_map(|it| it.1)
+        {
+            deletion(admin, &group, &mut now).await;
+        }
+        args.consent.again(&shown, &now, deadline).await?;
     }
     let mut rows = Vec::new();
     for (id, result) in admin.delete_groups(&found).await {

@@ -16,7 +16,7 @@ use admin::formats::read::{Decoding, Reader};
 use admin::input::Chunk;
 use admin::output::{self, Output, rows, tell};
 use admin::progress::Progress;
-use admin::topic::{find, partitions_of};
+use admin::topic::{REQUEST_BYTES_MAX, find, partitions_of};
 use admin::{completion, formats};
 use anyhow::Result;
 use bytes::Bytes;
@@ -43,10 +43,6 @@ const UNDECIDED_MAX: usize = 10_000;
 
 /// How long to wait for the end of the input, before a message says that there is more.
 const END_WAIT_MS: i64 = 200;
-
-/// The largest request. The topic's `max.message.bytes` decides how large a record may be, so this is as much as a broker
-/// accepts: `socket.request.max.bytes`, with some space for the header of the request.
-pub(crate) const REQUEST_BYTES_MAX: usize = (100 << 20) - (64 << 10);
 
 const EXAMPLES: &str = "\
 Examples:

@@ -9,14 +9,14 @@ use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Cell, Output, Size, Time, counted, rows, tell};
 use admin::range::{self, Point};
 use admin::stakes::{Action, Stakes, at_stake};
-use admin::topic::{find, list, partitions_of};
+use admin::topic::trim::{self, Trimmed};
+use admin::topic::{find, find_again, list, partitions_of};
 use anyhow::Result;
 use clap::Args;
 use client::admin::TopicRef;
-use client::{Admin, Isolation, Topic, TopicPartition};
+use client::{Admin, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use jiff::Timestamp;
-use types::{ErrorCode, Offset};
 
 /// Delete topics with all their records. Shows what will be lost, and asks.
 ///
@@ -79,21 +79,6 @@ rows! {
         /// Whether nothing was changed.
         dry_run: bool,
     }
-    /// A partition that was trimmed, or would be with `--dry-run`.
-    struct Trimmed {
-        /// Name of the topic.
-        topic: String => "TOPIC",
-        /// Number of the partition.
-        partition: i32 => "PARTITION",
-        /// Log start offset before.
-        start_before: i64 => "START-BEFORE",
-        /// New log start offset.
-        start: i64 => "START",
-        /// Number of deleted offsets.
-        removed: i64 => "REMOVED",
-        /// Whether nothing was changed.
-        dry_run: bool,
-    }
 }
 
 pub(super) async fn delete(
@@ -127,6 +112,16 @@ pub(super) async fn delete(
     if !args.approval.consent.to(&plan(&rows), deadline).await? {
         output::list(output, &rows)?;
         return Ok(tally.exit());
+    }
+    if args.approval.consent.was_asked() {
+        let mut same = Vec::new();
+        for topic in &topics {
+            same.push(find_again(admin, &topic.name, topic.id).await?);
+        }
+        let now = deadline
+            .suspended(at_stake(admin, Action::Delete(&same)))
+            .await;
+        args.approval.again(&stakes, &now, deadline).await?;
     }
     // By id, if the broker gives ids: a topic that was created again in the meantime must stay.
     let reference = |topic: &Topic| match topic.id.is_zero() {
@@ -251,29 +246,12 @@ pub(super) async fn trim(
         return Ok(tally.exit());
     };
     let partitions = partitions_of(topic, &args.partition)?;
-    let isolation = Isolation::ReadUncommitted;
-    admin.cluster().require_current_offsets();
-    // A partition that does not answer does not keep the others from being trimmed.
-    let ends = range::ends_of_each(admin, &partitions, isolation).await;
-    let ends = ends.count_errors(&mut tally);
-    let before = range::resolve_in_each(admin, &ends, point, isolation).await;
-    let before = before.count_errors(&mut tally);
-    if before.is_empty() {
+    let rows = trim::plan(admin, &partitions, point, &mut tally).await;
+    if rows.is_empty() {
         output::outcome::<Trimmed>(output, &[])?;
         return Ok(tally.exit());
     }
-    let row = |(at, start): (&TopicPartition, &i64)| {
-        let start_before = ends.get(at).map_or(*start, |ends| ends.start);
-        Trimmed {
-            topic: at.topic.to_string(),
-            partition: at.partition,
-            start_before,
-            start: *start,
-            removed: start - start_before,
-            dry_run: args.approval.consent.dry_run,
-        }
-    };
-    let mut rows: Vec<Trimmed> = before.iter().map(row).collect();
+    let before = trim::starts(&rows);
     let stakes = deadline
         .suspended(at_stake(admin, Action::Trim(&before)))
         .await;
@@ -291,30 +269,14 @@ pub(super) async fn trim(
         rows.iter().for_each(|_| tally.done());
         return Ok(tally.exit());
     }
-    let wanted: BTreeMap<TopicPartition, Option<Offset>> = before
-        .into_iter()
-        .map(|(at, offset)| (at, Some(Offset(offset))))
-        .collect();
-    let mut left = BTreeMap::new();
-    for (at, result) in admin.delete_records(wanted).await {
-        let what = format!("trimming {at}");
-        match result {
-            Err(error) if error.code() == Some(ErrorCode::POLICY_VIOLATION) => tally.failed(
-                &Failure::client(&what, &error)
-                    .next("a compacted topic can be trimmed with cleanup.policy=compact,delete, which also applies its retention; \
-                        if an object of a tiered topic is lost, `ottla objects skip` gives up only its records"),
-            ),
-            result => left.extend(tally.take(&what, result).map(|start| (at.partition, start.0))),
-        }
+    if args.approval.consent.was_asked() {
+        find_again(admin, &topic.name, topic.id).await?;
+        let now = deadline
+            .suspended(at_stake(admin, Action::Trim(&before)))
+            .await;
+        args.approval.again(&stakes, &now, deadline).await?;
     }
-    rows.retain_mut(|row| match left.get(&row.partition) {
-        Some(start) => {
-            row.start = *start;
-            row.removed = start - row.start_before;
-            true
-        }
-        None => false,
-    });
+    let rows = trim::apply(admin, rows, &mut tally).await;
     args.approval.consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
 }

@@ -23,8 +23,7 @@ use types::ErrorCode;
 
 use crate::config;
 
-pub use delete::{Deleted, Trimmed};
-pub use redrive::Redriven;
+pub use delete::Deleted;
 pub use show::{Described, Listed, Offsets};
 
 /// Create, list, describe, change and delete topics.

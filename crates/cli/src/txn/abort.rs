@@ -1,17 +1,16 @@
 //! `ottla txn abort`
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use admin::confirm::Consent;
 use admin::connect::Deadline;
-use admin::exit::{Exit, Failure, Tally};
+use admin::effect::Effect;
+use admin::exit::{Exit, Tally};
 use admin::output::{self, Output, lines, rows, table, tell};
-use admin::range::ends_of_each;
+use admin::txn::abort::{effect, fence, is_open, records_at_most};
 use admin::txn::producers::Search;
 use admin::txn::show::described;
 use anyhow::Result;
 use clap::Args;
-use client::{Admin, Isolation, TopicPartition};
+use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
 
 /// Abort the open transaction of an id and fence its producer, or abort hanging transactions.
@@ -58,10 +57,11 @@ pub(super) async fn abort(
     deadline: &Deadline,
 ) -> Result<Exit> {
     let (mut open, mut hanging) = (Vec::new(), Vec::new());
-    let mut tally = Tally::default();
+    let (mut tally, mut shown) = (Tally::default(), Effect::default());
     let what = if let Some(id) = &args.id {
         let txn = described(admin, id).await?;
-        if *txn.state == *"Ongoing" {
+        shown = effect(&txn);
+        if is_open(&txn) {
             open.extend(
                 txn.partitions
                     .iter()
@@ -94,8 +94,11 @@ pub(super) async fn abort(
         return Ok(tally.exit());
     }
     if let Some(id) = &args.id {
-        let fenced = admin.fence_producer(&id.into()).await;
-        fenced.map_err(|error| Failure::client(&format!("fencing {id}"), &error))?;
+        if args.consent.was_asked() {
+            let now = effect(&described(admin, id).await?);
+            args.consent.again(&shown, &now, deadline).await?;
+        }
+        fence(admin, id).await?;
     } else {
         rows.clear();
         // While the user was reading, a producer may have begun a new transaction.
@@ -110,24 +113,4 @@ pub(super) async fn abort(
     }
     args.consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
-}
-
-/// For each of these partitions and producers, the records from the start of the open transaction on.
-async fn records_at_most(
-    admin: &mut Admin<TokioEnv>,
-    open: &[(TopicPartition, i64)],
-) -> BTreeMap<(TopicPartition, i64), i64> {
-    let partitions = BTreeSet::from_iter(open.iter().map(|it| it.0.clone()));
-    let partitions = Vec::from_iter(partitions);
-    let producers = admin.describe_producers(partitions.clone()).await;
-    let ends = ends_of_each(admin, &partitions, Isolation::ReadUncommitted).await;
-    let count = |(at, id): &(TopicPartition, i64)| {
-        let mut producers = producers.get(at)?.as_ref().ok()?.iter();
-        let first = producers.find(|it| it.producer_id == *id);
-        let first = first.map(|it| it.current_txn_start_offset);
-        let ends = ends.found.get(at)?;
-        let count = first.filter(|it| *it >= 0).map_or(0, |it| ends.lag(it));
-        Some(((at.clone(), *id), count))
-    };
-    open.iter().filter_map(count).collect()
 }

@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::exit::Tally;
+use admin::group::change::NewOffset;
 use admin::group::list::{self, ListedGroup};
-use admin::group::{Selection, change, share, show};
+use admin::group::{Selection, change, delete, share, show};
+use admin::output::counted;
 use admin::topic;
+use axum::http::StatusCode;
 use client::group::share_admin::ReleaseFilter;
 use client::{Admin, Repeat, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::{FindCoordinatorRequest, Str};
-use serde::Deserialize;
 use serde_json::json;
-use types::{ErrorCode, Offset, Uuid};
+use types::{ErrorCode, Uuid};
 
+use super::plan::Plan;
 use super::{Answer, Call};
 use crate::problem::{Attempt as _, Problem};
 
@@ -95,6 +98,15 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         warnings.extend(tally.result().err().map(|it| it.message));
         (answer["in_flight"], answer["warnings"]) = (json!(rows), json!(warnings));
     }
+    let topics = BTreeSet::from_iter(group.partitions.iter().map(|it| &it.topic));
+    let may_move = |topic: &&String| {
+        (call.user).may_call(
+            "group/seek",
+            &json!({ "group": group.group, "topic": topic }),
+        )
+    };
+    answer["may"] = call.user.offers(&["group/delete"], &call.input);
+    answer["movable_topics"] = json!(Vec::from_iter(topics.into_iter().filter(may_move)));
     let (image, history) = (call.node.monitor.image(), call.node.history.read().await);
     // An assignment can name topics that the user may not describe. Those have no committed offset here.
     let committed = group.partitions.iter().filter(|it| it.committed.is_some());
@@ -108,42 +120,68 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     Ok(answer)
 }
 
-/// `to` and `topic` are as in `ottla group seek`.
-pub(super) async fn plan(call: Call<'_>) -> Answer {
+pub(super) async fn plan_seek(mut call: Call<'_>) -> Answer {
+    seeking(&mut call, &[]).await?.1.answer()
+}
+
+/// `to` and `topic` are as in `ottla group seek`, and `partition` narrows the topic.
+async fn seeking(
+    call: &mut Call<'_>,
+    shown: &[NewOffset],
+) -> Result<(Vec<NewOffset>, Plan), Problem> {
     let (group, mut tally) = (Str::from(call.text("group")?), Tally::quiet());
     let target = change::target(&call.text("to")?).map_err(Problem::invalid)?;
-    let selection: Option<String> = call.take("topic")?;
-    let selection = selection.map(|it| it.parse::<Selection>()).transpose()?;
+    let partition = call.input.get("partition").map(|_| call.parse("partition"));
+    let partitions = Vec::from_iter(partition.transpose()?);
+    let selection =
+        (call.take::<Option<String>>("topic")?).map(|topic| Selection { topic, partitions });
     let is_share = change::is_share(call.admin, &group).await;
-    let rows = change::plan_seek(
+    let seek = change::plan_seek(
         call.admin,
         &group,
         is_share,
         target,
         selection.as_slice(),
+        shown,
         &mut tally,
     )
     .await?;
     tally.result()?;
-    Ok(json!(rows))
+    for topic in BTreeSet::from_iter(seek.rows.iter().map(|it| &it.topic)) {
+        call.user.require(
+            "group/seek",
+            &json!({ "group": group.as_str(), "topic": topic }),
+        )?;
+    }
+    let (repeated, skipped) = (counted(seek.repeated, "record"), seek.skipped);
+    let mut lines = vec![format!(
+        "the group will read {repeated} again and skip {skipped}"
+    )];
+    if let count @ 1.. = seek.rows.iter().filter(|it| it.before.is_none()).count() {
+        lines.push(format!(
+            "these numbers leave out {} without a committed offset",
+            counted(count, "partition")
+        ));
+    }
+    if is_share {
+        lines.push("it also forgets which later records it has finished".to_owned());
+    }
+    let plan = Plan {
+        effect: seek.effect,
+        lines,
+        rows: json!(seek.rows),
+    };
+    Ok((seek.rows, plan))
 }
 
-/// Sets the offsets that the user has seen in the plan.
-pub(super) async fn seek(call: Call<'_>) -> Answer {
-    #[derive(Deserialize)]
-    struct Row {
-        topic: String,
-        partition: i32,
-        offset: i64,
-    }
-    let (group, rows): (_, Vec<Row>) = (Str::from(call.text("group")?), call.take("offsets")?);
+/// `rows` are those of the plan.
+pub(super) async fn seek(mut call: Call<'_>) -> Answer {
+    let (group, shown): (_, Vec<NewOffset>) = (Str::from(call.text("group")?), call.take("rows")?);
     change::refuse_members(call.admin, &group, false).await?;
-    let offsets = rows.iter().map(|it| {
-        let at = TopicPartition::new(it.topic.as_str(), it.partition);
-        (at, Offset(it.offset))
-    });
+    let (rows, plan) = seeking(&mut call, &shown).await?;
+    call.check_shown(&plan)?;
     let is_share = change::is_share(call.admin, &group).await;
-    let results = change::set_offsets(call.admin, &group, is_share, offsets.collect()).await?;
+    let results = change::set_offsets(call.admin, &group, is_share, &rows).await?;
     let set = results.values().filter(|it| it.is_ok()).count();
     for (at, result) in results {
         result.when(&format!(
@@ -151,18 +189,29 @@ pub(super) async fn seek(call: Call<'_>) -> Answer {
             rows.len()
         ))?;
     }
-    Ok(json!({}))
+    Ok(json!(rows))
 }
 
-/// Releases records of one partition: those of `member`, those from the first to the last of `offsets`, or both.
+/// Releases a row of the records in flight, unless they have been delivered again since.
 pub(super) async fn release(call: Call<'_>) -> Answer {
     let group = Str::from(call.text("group")?);
     let at = TopicPartition::new(call.text("topic")?.as_str(), call.take("partition")?);
     let member: Option<String> = call.take("member")?;
-    let offsets: Option<(i64, i64)> = call.take("offsets")?;
+    let ((first, last), deliveries): ((i64, i64), i16) =
+        (call.take("offsets")?, call.take("deliveries")?);
+    let mut tally = Tally::quiet();
+    let (now, _) =
+        share::in_flight(call.admin, &group, std::slice::from_ref(&at), &mut tally).await?;
+    let mut waiting =
+        (now.iter()).filter(|it| it.first <= last && first <= it.last && it.remaining_s.is_some());
+    if waiting.any(|it| it.member != member || it.deliveries != deliveries) {
+        let text = "these records have been delivered again, so nothing was changed";
+        return Err(Problem::new(StatusCode::CONFLICT, text));
+    }
+    tally.result()?;
     let filter = ReleaseFilter {
         member: member.map(Str::from),
-        offsets: offsets.map(|(first, last)| first..=last),
+        offsets: Some(first..=last),
     };
     let released = call
         .admin
@@ -174,8 +223,29 @@ pub(super) async fn release(call: Call<'_>) -> Answer {
     Ok(json!(rows))
 }
 
-pub(super) async fn delete(call: Call<'_>) -> Answer {
-    let group = Str::from(call.text("group")?);
+pub(super) async fn plan_delete(mut call: Call<'_>) -> Answer {
+    deletion(&mut call).await?.answer()
+}
+
+async fn deletion(call: &mut Call<'_>) -> Result<Plan, Problem> {
+    let (id, mut plan) = (Str::from(call.text("group")?), Plan::default());
+    let mut described = call.admin.describe_groups(std::slice::from_ref(&id)).await;
+    let (_, group) = described.pop().expect("each group has a result");
+    let group = group.when(&format!("group {id}"))?;
+    let offsets = delete::plan(call.admin, &group, &mut plan.effect).await;
+    let offsets = offsets.map_or("its offsets".to_owned(), |it| {
+        counted(it, "committed offset")
+    });
+    plan.lines.push(match delete::unfinished(call.admin, &group, &mut plan.effect).await {
+        Some(tasks) => format!("the group is deleted with {tasks}. By default, a new group of its name skips them"),
+        None => format!("the group is deleted with {offsets}. If its consumers start again, `auto.offset.reset` decides where they begin"),
+    });
+    Ok(plan)
+}
+
+pub(super) async fn delete(mut call: Call<'_>) -> Answer {
+    let (group, plan) = (Str::from(call.text("group")?), deletion(&mut call).await?);
+    call.check_shown(&plan)?;
     for (id, result) in call.admin.delete_groups(&[group]).await {
         result.when(&format!("deleting group {id}"))?;
     }

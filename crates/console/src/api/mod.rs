@@ -6,6 +6,9 @@ mod access;
 mod cluster;
 mod connectors;
 mod groups;
+mod letters;
+mod names;
+mod plan;
 mod records;
 mod schemas;
 mod settings;
@@ -23,6 +26,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::problem::Problem;
+use super::rights;
 use super::schemas::Schemas;
 use super::user::User;
 use super::worker::{Job, Node};
@@ -45,7 +49,16 @@ pub(super) struct Call<'a> {
     pub body: &'a [u8],
 }
 
-pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
+pub(super) async fn answer(name: &str, is_post: bool, call: Call<'_>) -> Answer {
+    let (user, input) = (call.user.clone(), rights::names(&call.input));
+    let answer = match is_post {
+        true => change(name, call).await,
+        false => read(name, call).await,
+    };
+    answer.map_err(|problem| problem.lacking(|| user.lacks(name, is_post, &input)))
+}
+
+async fn read(name: &str, call: Call<'_>) -> Answer {
     match name {
         "overview" => cluster::overview(call).await,
         "nodes" => cluster::nodes(call).await,
@@ -55,6 +68,9 @@ pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
         "settings" => settings::show(call).await,
         "topics" => topics::list(call).await,
         "topic" => topics::show(call).await,
+        "topic/delete/plan" => topics::plan_delete(call).await,
+        "topic/trim/plan" => topics::plan_trim(call).await,
+        "topic/redrive/plan" => letters::plan_redrive(call).await,
         "record" => records::show(call).await,
         "subjects" => schemas::list(call).await,
         "subject" => schemas::show(call).await,
@@ -62,11 +78,15 @@ pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
         "links" => cluster::links(call).await,
         "groups" => groups::list(call).await,
         "group" => groups::show(call).await,
-        "group/plan" => groups::plan(call).await,
+        "group/plan" => groups::plan_seek(call).await,
+        "group/delete/plan" => groups::plan_delete(call).await,
+        "group/letters" => letters::list(call).await,
         "transactions" => transactions::list(call).await,
         "transactions/hanging" => transactions::hanging(call).await,
+        "transactions/abort/plan" => transactions::plan_abort(call).await,
         "producers" => transactions::producers(call).await,
         "users" => access::users(call).await,
+        "users/delete/plan" => access::plan_delete_user(call).await,
         "acls" => access::acls(call).await,
         "acls/check" => access::check(call).await,
         "quotas" => access::quotas(call).await,
@@ -74,12 +94,14 @@ pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
     }
 }
 
-pub(super) async fn change(name: &str, call: Call<'_>) -> Answer {
+async fn change(name: &str, call: Call<'_>) -> Answer {
     match name {
         "settings" => settings::change(call).await,
         "topic/create" => topics::create(call).await,
         "topic/add-partitions" => topics::add_partitions(call).await,
         "topic/delete" => topics::delete(call).await,
+        "topic/trim" => topics::trim(call).await,
+        "topic/redrive" => letters::redrive(call).await,
         "produce" => records::produce(call).await,
         "connectors/change" => connectors::change(call).await,
         "group/seek" => groups::seek(call).await,

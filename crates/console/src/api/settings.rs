@@ -1,11 +1,13 @@
 //! The settings of a topic or a broker.
 
 use admin::config;
-use admin::stakes::{Action, at_stake};
+use admin::stakes::{Action, at_stake, tiny_retention};
 use client::admin::Resource;
 use metadata::configs::{self, Scope};
+use protocol::Str;
 use serde_json::json;
 
+use super::plan::Plan;
 use super::{Answer, Call};
 use crate::problem::Problem;
 
@@ -27,8 +29,10 @@ fn owner(call: &Call<'_>) -> Result<(Resource, Scope, String), Problem> {
 pub(super) async fn show(call: Call<'_>) -> Answer {
     let (resource, scope, what) = owner(&call)?;
     let settings = config::entries(call.admin, resource, None, &what).await?;
+    let may_change = call.user.may_call("settings", &call.input);
     let rows = settings.into_iter().map(|setting| {
         let mut row = json!(setting);
+        row["may_change"] = (may_change && !setting.read_only).into();
         if let Some(key) = configs::find(scope, &setting.key) {
             row["about"] = key.doc.into();
             row["default"] = key.default.into();
@@ -40,21 +44,36 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     Ok(rows.collect())
 }
 
-/// A `value` of null resets the key. A change that deletes records needs `confirmed`.
-pub(super) async fn change(call: Call<'_>) -> Answer {
-    let (resource, _, what) = owner(&call)?;
+/// A `value` of null resets the key. `was` is the value that the form has shown.
+pub(super) async fn change(mut call: Call<'_>) -> Answer {
+    let (resource, scope, what) = owner(&call)?;
+    if scope == Scope::Topic {
+        call.shown_topic().await?;
+    }
     let key = call.text("key")?;
+    let keys = [Str::from(&key)];
     let changes = match call.take::<Option<String>>("value")? {
         Some(value) => config::changes(&[(key, value)], &[])?,
         None => config::changes(&[], &[key])?,
     };
     config::apply(call.admin, &resource, &changes, &what, true).await?;
+    let now = config::entries(call.admin, resource.clone(), Some(&keys), &what).await?;
+    call.check_was(
+        &format!("`{}`", keys[0]),
+        now.into_iter().next().and_then(|it| it.value),
+    )?;
     let action = Action::Configure(std::slice::from_ref(&resource), &changes);
     let stakes = at_stake(call.admin, action).await;
     stakes.check_needs()?;
-    if !stakes.losses.is_empty() && call.take::<Option<bool>>("confirmed")? != Some(true) {
-        return Err(Problem::unconfirmed(stakes.lines()));
-    }
+    let mut plan = Plan {
+        effect: stakes.effect(),
+        lines: stakes.lines(),
+        ..Plan::default()
+    };
+    tiny_retention(&changes)
+        .into_iter()
+        .for_each(|it| plan.effect.warn(it));
+    call.check_shown(&plan)?;
     config::apply(call.admin, &resource, &changes, &what, false).await?;
     Ok(json!(changes))
 }

@@ -4,26 +4,42 @@ use std::collections::BTreeMap;
 
 use admin::cluster::health::is_damaged;
 use admin::exit::Tally;
-use admin::stakes::{Action, at_stake};
+use admin::output::counted;
+use admin::range::Point;
+use admin::stakes::{Action, at_stake, needs, tiny_retention};
 use admin::topic::show::replication;
 use admin::topic::sizes::sizes;
+use admin::topic::trim::{self, Trimmed};
 use admin::{config, range, topic};
+use axum::http::StatusCode;
 use client::admin::{NewTopic, TopicRef};
 use client::{Admin, Isolation, Topic, TopicPartition};
 use env_tokio::TokioEnv;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use super::plan::Plan;
 use super::{Answer, Call};
 use crate::overview::{damaged, under_replicated};
 use crate::problem::{Attempt as _, Problem};
 
+const CHANGES: [&str; 4] = [
+    "produce",
+    "topic/add-partitions",
+    "topic/trim",
+    "topic/delete",
+];
+
 pub(crate) async fn find(admin: &mut Admin<TokioEnv>, name: &str) -> Result<Topic, Problem> {
-    let mut tally = Tally::quiet();
-    let mut found = topic::find(admin, &[name.to_owned()], &mut tally).await?;
-    tally.result()?;
-    Ok(found
-        .pop()
-        .expect("a topic is found, or counted as a failure"))
+    Ok(topic::find_one(admin, name).await?)
+}
+
+impl Call<'_> {
+    /// The topic `topic`, if it still has the id `topic_id` that the screen has shown.
+    pub(super) async fn shown_topic(&mut self) -> Result<Topic, Problem> {
+        let (name, id) = (self.text("topic")?, self.parse("topic_id")?);
+        Ok(topic::find_again(self.admin, &name, id).await?)
+    }
 }
 
 pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
@@ -93,6 +109,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         "under_replicated": under_replicated(&image, &topic),
         "rate": history.last_rates.get(&topic.id),
         "rates": history.rates.get(&topic.id),
+        "may": call.user.offers(&CHANGES, &call.input),
     }))
 }
 
@@ -100,6 +117,11 @@ pub(super) async fn create(call: Call<'_>) -> Answer {
     let name = call.text("topic")?;
     let settings: Option<BTreeMap<String, String>> = call.take("settings")?;
     let settings = config::changes(&Vec::from_iter(settings.unwrap_or_default()), &[])?;
+    let mut plan = Plan::default();
+    tiny_retention(&settings)
+        .into_iter()
+        .for_each(|it| plan.effect.warn(it));
+    call.check_shown(&plan)?;
     let new = NewTopic {
         partitions: call.take("partitions")?,
         replication_factor: call.take("replication_factor")?,
@@ -116,31 +138,105 @@ pub(super) async fn create(call: Call<'_>) -> Answer {
     Ok(json!({}))
 }
 
-pub(super) async fn add_partitions(call: Call<'_>) -> Answer {
-    let (name, count) = (call.text("topic")?, call.take("partitions")?);
-    let added = call
-        .admin
-        .create_partitions(&name.as_str().into(), count, &[], false)
-        .await;
+pub(super) async fn add_partitions(mut call: Call<'_>) -> Answer {
+    let (name, count) = (call.shown_topic().await?.name, call.take("partitions")?);
+    if !needs::of_records(call.admin, &[name.clone()].into())
+        .await
+        .is_empty()
+    {
+        let text = format!(
+            "the cluster or a running application has its state in topic {name}, and would look for it in other partitions"
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, text).next("leave this topic as it is"));
+    }
+    let added = call.admin.create_partitions(&name, count, &[], false).await;
     added.when(&format!("adding partitions to topic {name}"))?;
     Ok(json!({}))
 }
 
-/// By its id: a topic that was created again since the user looked must stay.
-pub(super) async fn delete(call: Call<'_>) -> Answer {
-    let (id, what) = (call.parse("id")?, "deleting the topic");
-    let mut topics = topic::list(call.admin).await?;
-    topics.retain(|it| it.id == id);
-    at_stake(call.admin, Action::Delete(&topics))
-        .await
-        .check_needs()?;
-    for (_, result) in call
-        .admin
-        .delete_topics(&[TopicRef::Id(id)])
-        .await
-        .when(what)?
-    {
-        result.when(what)?;
+pub(super) async fn plan_delete(mut call: Call<'_>) -> Answer {
+    deletion(&mut call).await?.1.answer()
+}
+
+pub(super) async fn delete(mut call: Call<'_>) -> Answer {
+    let (topic, plan) = deletion(&mut call).await?;
+    call.check_shown(&plan)?;
+    let what = format!("deleting topic {}", topic.name);
+    let results = call.admin.delete_topics(&[TopicRef::Id(topic.id)]).await;
+    for (_, result) in results.when(&what)? {
+        result.when(&what)?;
     }
     Ok(json!({}))
+}
+
+async fn deletion(call: &mut Call<'_>) -> Result<(Topic, Plan), Problem> {
+    let topic = call.shown_topic().await?;
+    let stakes = at_stake(call.admin, Action::Delete(std::slice::from_ref(&topic))).await;
+    stakes.check_needs()?;
+    let records = stakes.records_of(&topic.name);
+    let records = records.map_or("an unknown number of records".to_owned(), |it| {
+        counted(it, "record")
+    });
+    let plan = Plan {
+        effect: stakes.effect(),
+        lines: vec![format!(
+            "the topic is deleted with {records} and the offsets that groups have in it. This cannot be undone"
+        )],
+        ..Plan::default()
+    };
+    Ok((topic, plan))
+}
+
+/// `before` is as in `ottla topic trim`. Without `partition`, all are trimmed.
+pub(super) async fn plan_trim(mut call: Call<'_>) -> Answer {
+    let (topic, mut tally) = (call.shown_topic().await?, Tally::quiet());
+    let image = call.node.monitor.image();
+    if image
+        .topic_by_id(topic.id)
+        .is_some_and(|it| !it.config.deletes())
+    {
+        let text = format!(
+            "topic {} is only compacted, so its old records cannot be deleted",
+            topic.name
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, text).next(trim::COMPACTED));
+    }
+    let before = Point::parse(&call.text("before")?, Timestamp::now()).map_err(Problem::invalid)?;
+    let partition = call.input.get("partition").map(|_| call.parse("partition"));
+    let partitions = topic::partitions_of(&topic, partition.transpose()?.as_slice())?;
+    let rows = trim::plan(call.admin, &partitions, before, &mut tally).await;
+    tally.result()?;
+    trimming(&mut call, &rows).await?.answer()
+}
+
+/// Deletes up to the offsets in `rows`, which are those of the plan.
+pub(super) async fn trim(mut call: Call<'_>) -> Answer {
+    let (topic, mut tally) = (call.shown_topic().await?, Tally::quiet());
+    let mut rows: Vec<Trimmed> = call.take("rows")?;
+    rows.retain(|it| it.topic == *topic.name && it.start > it.start_before.max(0));
+    let plan = trimming(&mut call, &rows).await?;
+    call.check_shown(&plan)?;
+    let rows = trim::apply(call.admin, rows, &mut tally).await;
+    let removed: i64 = rows.iter().map(|it| it.removed).sum();
+    tally.result().map_err(|mut failure| {
+        if removed > 0 {
+            let done = counted(removed, "record");
+            failure.message = format!(
+                "other partitions have lost {done}, but not all: {}",
+                failure.message
+            );
+        }
+        failure
+    })?;
+    Ok(json!({ "removed": removed }))
+}
+
+async fn trimming(call: &mut Call<'_>, rows: &[Trimmed]) -> Result<Plan, Problem> {
+    let stakes = at_stake(call.admin, Action::Trim(&trim::starts(rows))).await;
+    stakes.check_needs()?;
+    Ok(Plan {
+        effect: stakes.effect(),
+        rows: json!(rows),
+        ..Plan::default()
+    })
 }

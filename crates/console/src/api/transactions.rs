@@ -1,12 +1,16 @@
 //! Transactions and producers.
 
+use admin::effect::Excess;
+use admin::exit::Failure;
+use admin::output::{Time, counted};
 use admin::txn::producers::{self, Search};
-use admin::txn::show;
+use admin::txn::{abort, show};
 use admin::when;
 use axum::http::StatusCode;
-use client::admin::TransactionFilter;
+use client::admin::{TransactionDescription, TransactionFilter};
 use serde_json::json;
 
+use super::plan::Plan;
 use super::{Answer, Call};
 use crate::problem::{Attempt as _, Problem};
 
@@ -16,7 +20,7 @@ const DESCRIBED_MAX: usize = 200;
 const PRODUCERS_MAX: usize = 1_000;
 
 /// Open transactions have the fields of `ottla txn describe`.
-pub(super) async fn list(Call { admin, .. }: Call<'_>) -> Answer {
+pub(super) async fn list(Call { admin, user, .. }: Call<'_>) -> Answer {
     let (mut rows, mut described) = (Vec::new(), 0);
     for it in show::listed(admin, &TransactionFilter::default()).await? {
         let is_open = it.state == "Ongoing" || it.state.starts_with("Prepare");
@@ -30,6 +34,9 @@ pub(super) async fn list(Call { admin, .. }: Call<'_>) -> Answer {
             described += 1;
             row = show::row(admin, &it.id).await.map_or(row, |it| json!(it));
         }
+        let named = json!({ "id": it.id.as_str() });
+        row["may_abort"] =
+            (row["state"] == "Ongoing" && user.may_call("transactions/abort", &named)).into();
         rows.push(row);
     }
     Ok(rows.into())
@@ -59,15 +66,54 @@ pub(super) async fn hanging(call: Call<'_>) -> Answer {
     }
 }
 
-pub(super) async fn abort(call: Call<'_>) -> Answer {
-    let id = call.text("id")?;
-    // Fencing an unknown id would create it.
-    show::row(call.admin, &id).await?;
-    call.admin
-        .fence_producer(&id.as_str().into())
-        .await
-        .when(&format!("fencing {id}"))?;
+pub(super) async fn plan_abort(mut call: Call<'_>) -> Answer {
+    let txn = shown(&mut call).await?;
+    let open = Vec::from_iter(
+        txn.partitions
+            .iter()
+            .map(|at| (at.clone(), txn.producer_id.0)),
+    );
+    let counts = abort::records_at_most(call.admin, &open).await;
+    let records = match counts.len() == open.len() {
+        true => format!(
+            "at most {}",
+            counted(counts.values().sum::<i64>(), "record")
+        ),
+        false => "an unknown number of records".to_owned(),
+    };
+    let partitions = counted(open.len(), "partition");
+    let plan = Plan {
+        effect: abort::effect(&txn),
+        lines: vec![
+            format!(
+                "so far, the transaction has {records} in {partitions}. None of its records is ever committed"
+            ),
+            "its producer is fenced, and has to start again".to_owned(),
+        ],
+        ..Plan::default()
+    };
+    plan.answer()
+}
+
+pub(super) async fn abort(mut call: Call<'_>) -> Answer {
+    let txn = shown(&mut call).await?;
+    call.check_shown(&Plan {
+        effect: abort::effect(&txn),
+        ..Plan::default()
+    })?;
+    abort::fence(call.admin, &txn.id).await?;
     Ok(json!({}))
+}
+
+/// The open transaction of `id`. `started` is that of its row, if the list has told it.
+async fn shown(call: &mut Call<'_>) -> Result<TransactionDescription, Problem> {
+    let (id, started): (_, Option<String>) = (call.text("id")?, call.take("started")?);
+    let txn = show::described(call.admin, &id).await?;
+    let is_same = started.is_none() || started == txn.started.map(|it| Time(it.0).utc());
+    match abort::is_open(&txn) && is_same {
+        true => Ok(txn),
+        false => Err(Failure::from(Excess::Other(abort::ENDED.to_owned())).into()),
+    }
 }
 
 /// Aborts a row of [`hanging`], if it still hangs.

@@ -44,10 +44,12 @@ export function useAction(action) {
   return { run, ...state };
 }
 
-/** A dialog that changes something. `submit` returns what to tell the user. */
+/** A dialog that changes something. `submit` returns what to tell the user, or nothing if the dialog goes on. */
 export function FormDialog({ title, kind, verb, isDangerous, isReady = true, submit, extra, close, children }) {
   const { run, isBusy, error } = useAction(async (event) => {
-    toast(await submit(event.submitter?.name));
+    const text = await submit(event.submitter?.name);
+    if (!text) return;
+    toast(text);
     close();
     refresh();
   });
@@ -64,14 +66,20 @@ export function FormDialog({ title, kind, verb, isDangerous, isReady = true, sub
   <//>`;
 }
 
-/** A button that opens `dialog` with the attributes `of`. A read-only console has none of these. */
-export function Opens({ dialog, of, kind = "", icon, label, children }) {
-  const [isOpen, setOpen] = useState(false);
-  if (useContext(Session).read_only) return null;
-  return html`<button type="button" class=${label ? "plain square" : kind} aria-label=${label} title=${label} onClick=${() => setOpen(true)}>
+/**
+ * A button that opens `dialog` with the attributes `of`. They stay as they were at the click, so that the dialog cannot
+ * turn to another object when the screen loads again.
+ *
+ * `may` says whether to offer the button, or names a call about which the session knows that. A read-only console has none.
+ */
+export function Opens({ dialog, of = {}, may = true, kind = "", icon, label, children }) {
+  const [shown, show] = useState(null);
+  const session = useContext(Session);
+  const isOffered = !session.read_only && (typeof may === "string" ? session.may[may] : may);
+  return html`${isOffered && html`<button type="button" class=${label ? "plain square" : kind} aria-label=${label} title=${label} onClick=${() => show(of)}>
       ${icon && html`<${Icon} name=${icon} />`}${children}
-    </button>
-    ${isOpen && html`<${dialog} ...${of} close=${() => setOpen(false)} />`}`;
+    </button>`}
+    ${shown && html`<${dialog} ...${shown} close=${() => show(null)} />`}`;
 }
 
 /** Asks before something is destroyed. */

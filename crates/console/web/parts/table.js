@@ -16,9 +16,11 @@ export const actions = (show) => ({ title: html`<span class="unseen">Actions</sp
 /**
  * A column is `{title, value, show, kind}`: `value` sorts and `show` draws. `id` tells rows apart. With `href`, the
  * first column is a link and the row opens it. With `filter`, the user can look for words in the columns with text.
+ * `typed` is `[words, setWords]`, if the screen keeps them.
  */
-export function Table({ label, columns, rows, id, href, filter, tools, empty, sortBy, pageSize = 50 }) {
-  const [words, setWords] = useState("");
+export function Table({ label, columns, rows, id, href, filter, typed, tools, empty, sortBy, pageSize = 50 }) {
+  const own = useState("");
+  const [words, setWords] = typed ?? own;
   const [sort, setSort] = useState(sortBy);
   const [wantedPage, setPage] = useState(0);
   const sorted = useMemo(() => inOrder(rows, columns.find((it) => it.title === sort?.title), sort?.isDown), [rows, sort]);

@@ -2,10 +2,11 @@
 
 import { get, post, useQuery } from "../api.js";
 import { bytes } from "../format.js";
-import { Badge, Card, Check, Choice, Empty, ErrorNotice, Field, Heading, html, Loaded, Notice, sentence, Tabs, useForm } from "../parts/basics.js";
+import { Badge, Card, Check, Choice, Empty, ErrorNotice, Field, Heading, html, Loaded, Notice, sentence, Session, Tabs, useForm } from "../parts/basics.js";
 import { Confirm, Dialog, FormDialog, Opens, useAction } from "../parts/dialog.js";
+import { Guarded, Planned } from "../parts/plan.js";
 import { actions, Table } from "../parts/table.js";
-import { useState } from "../vendor/hooks.js";
+import { useContext, useState } from "../vendor/hooks.js";
 
 const TABS = { users: Users, rights: Rights, quotas: Quotas };
 
@@ -32,33 +33,48 @@ export function Access({ name }) {
     <${Tabs} path=${["access"]} of=${Object.keys(TABS)} current=${current} /><${TABS[current]} />`;
 }
 
-const remove = (thing, text, call, body) => html`<${Opens} dialog=${Confirm} icon="remove" label="Delete ${thing}"
-  of=${{ title: `Delete ${thing}`, verb: "Delete", text, submit: () => post(call, body).then((it) => `Deleted ${thing}${it.kept_rules ? ". Some of its rules stay: see Rules" : ""}`) }} />`;
+const removes = (thing, may, dialog, of) => html`<${Opens} dialog=${dialog} of=${of} may=${may} icon="remove" label="Delete ${thing}" />`;
 
-const adds = (dialog, text) => html`<${Opens} dialog=${dialog} kind="primary" icon="add">${text}<//>`;
+const adds = (dialog, may, text) => html`<${Opens} dialog=${dialog} may=${may} kind="primary" icon="add">${text}<//>`;
+
+/** Other tools can make a name with spaces at its ends. Quotes show them. */
+const exact = (name) => (name == null || /^\S(.*\S)?$/.test(name.replace(/^User:/, "")) ? name : JSON.stringify(name));
 
 function Users() {
   const columns = [
-    { title: "User", kind: "name", value: (it) => it.name },
+    { title: "User", kind: "name", value: (it) => exact(it.name) },
     { title: "Mechanisms", show: (it) => html`<div class="row">${it.mechanisms.map((name) => html`<${Badge}>${name}<//>`)}</div>` },
-    actions(({ name }) => html`<${Opens} dialog=${Password} of=${{ name }} icon="edit" label="Change the password of ${name}" />
-      ${remove(`the user ${name}`, "Its sessions and delegation tokens end, and the rules that allow it something are deleted.", "users/delete", { name })}`),
+    actions((it) => html`<${Opens} dialog=${Password} of=${it} may="users/password" icon="edit" label="Change the password of ${it.name}" />
+      ${removes(`the user ${it.name}`, "users/password", DeleteUser, it)}`),
   ];
   return html`<${Loaded} query=${useQuery("users")}>${(rows) => html`<${Card}>
     <${Table} label="Users" filter="Filter users" columns=${columns} rows=${rows} id=${(it) => it.name}
-      tools=${html`<div class="end">${adds(Password, "Create user")}</div>`}
+      tools=${html`<div class="end">${adds(Password, "users/password", "Create user")}</div>`}
       empty=${html`<${Empty} icon="groups" title="No users yet">Users log in with SCRAM, on listeners that have SASL.<//>`} />
   <//>`}<//>`;
 }
 
-function Password({ name, close }) {
+function DeleteUser({ name, version, close }) {
+  const isOwn = useContext(Session).user === name;
+  const [form, bind] = useForm({ name: "" });
+  const details = ({ rows }) => rows.length > 0 && html`<${Card}>
+    <${Table} label="Rules to delete" columns=${[{ title: "Rule", kind: "wraps", value: words }]} rows=${rows} id=${(it) => JSON.stringify(it)} pageSize=${6} />
+  <//>`;
+  return html`<${Planned} title="Delete the user ${name}" verb="Delete" call="users/delete" args=${{ name, version }} details=${details}
+    isReady=${() => !isOwn || form.name === name} done=${() => `Deleted the user ${name}`} close=${close}
+    below=${isOwn && html`<${Field} label="Type the name of your user"><input autocapitalize="off" ...${bind("name")} /><//>`} />`;
+}
+
+function Password({ name, version, close }) {
+  const isOwn = useContext(Session).user === name;
   const [form, bind, set] = useForm({ name: name ?? "", password: "", isShown: false });
   const submit = async () => {
-    await post("users/password", { name: form.name, password: form.password, is_new: !name });
-    return name ? `Changed the password of ${name}` : `Created ${form.name}`;
+    const user = await post("users/password", { name: form.name, version, password: form.password, is_new: !name });
+    return name ? `Changed the password of ${name}` : `Created ${user.name}`;
   };
   const random = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), (it) => it.toString(16).padStart(2, "0")).join("");
   return html`<${FormDialog} title=${name ? `Change the password of ${name}` : "Create a user"} verb=${name ? "Change" : "Create"} submit=${submit} close=${close}>
+    ${name && html`<p>${isOwn ? "Your own session ends, and so do all" : "All"} connections and delegation tokens of this user${isOwn ? "" : " end"}. Clients need the new password at once.</p>`}
     ${!name && html`<${Field} label="Name"><input required autocapitalize="off" ...${bind("name")} /><//>`}
     <${Field} label="Password" hint="The cluster keeps only a hash. Nobody can look the password up later.">
       <input required class="mono" type=${form.isShown ? "text" : "password"} autocomplete="new-password" ...${bind("password")} />
@@ -68,20 +84,20 @@ function Password({ name, close }) {
 }
 
 const pattern = (rule) => (rule.pattern === "Prefixed" ? `${rule.name}*` : rule.name);
-const words = (rule) => `${rule.permission} ${rule.principal} ${rule.operation} on ${rule.resource} ${pattern(rule)}`;
+const words = (rule) => `${rule.permission} ${rule.principal} ${rule.operation} on ${rule.resource} ${pattern(rule)}${rule.host === "*" ? "" : ` from ${rule.host}`}`;
 
 function Rights() {
   const [isChecking, setChecking] = useState(false);
   const columns = [
-    { title: "Principal", kind: "name clipped", value: (it) => it.principal },
+    { title: "Principal", kind: "name clipped", value: (it) => exact(it.principal) },
     { title: "Permission", value: (it) => it.permission, show: (it) => html`<${Badge} tone=${it.permission === "Allow" ? "good" : "bad"}>${it.permission}<//>` },
     { title: "Operation", value: (it) => it.operation },
     { title: "Resource", value: (it) => it.resource },
-    { title: "Name", kind: "mono clipped", value: pattern },
+    { title: "Name", kind: "mono clipped", value: (it) => exact(pattern(it)) },
     { title: "From", value: (it) => (it.host === "*" ? "Anywhere" : it.host) },
-    actions((it) => remove("the rule", `${words(it)}.`, "acls/delete", it)),
+    actions((it) => removes("the rule", "acls/create", DeleteRule, { rule: it })),
   ];
-  const tools = html`<div class="end row"><button onClick=${() => setChecking(true)}>Check a right</button>${adds(AddRule, "Add rule")}</div>`;
+  const tools = html`<div class="end row"><button onClick=${() => setChecking(true)}>Check a right</button>${adds(AddRule, "acls/create", "Add rule")}</div>`;
   return html`<${Loaded} query=${useQuery("acls")}>${(rows) => html`<${Card}>
       ${rows ? html`<${Table} label="Rules" filter="Filter rules" columns=${columns} rows=${rows} id=${(it) => JSON.stringify(it)} tools=${tools}
         sortBy=${{ title: "Principal" }} empty=${html`<${Empty} icon="access" title="No rules yet">Super users need none.<//>`} />`
@@ -91,6 +107,12 @@ function Rights() {
     <//>`}<//>
     ${isChecking && html`<${CheckRight} close=${() => setChecking(false)} />`}`;
 }
+
+const DeleteRule = ({ rule, close }) => html`<${Guarded} title="Delete the rule" verb="Delete" isDangerous call="acls/delete" body=${() => ({ rule })}
+  asks=${() => ({ title: "Delete the rule", verb: "Delete anyway" })} done=${() => "Deleted the rule"} close=${close}>
+  <p>${words(rule)}.</p>
+  ${rule.permission === "Deny" && html`<p>Without it, the rules that allow this apply again.</p>`}
+<//>`;
 
 const resource = ({ type, name }) => (type === "cluster" ? type : `${type}:${name}`);
 const operations = ({ type }) => RESOURCES[type][1].split(" ");
@@ -104,13 +126,11 @@ const Resource = ({ form, bind, set, hint }) => html`<div class="pair">
 
 function AddRule({ close }) {
   const [form, bind, set] = useForm({ principal: "", deny: false, type: "topic", name: "", operations: [], host: "" });
-  const submit = async () => {
-    const { principal, deny } = form;
-    const rules = await post("acls/create", { principal, deny, operations: form.operations.join(), resource: resource(form), host: form.host || "*" });
-    return rules.length === 1 ? "Added the rule" : `Added ${rules.length} rules`;
-  };
+  const body = () => ({ principal: form.principal, deny: form.deny, operations: form.operations.join(), resource: resource(form), host: form.host.trim() || "*" });
+  const done = (rules) => (rules.length === 1 ? "Added the rule" : `Added ${rules.length} rules`);
   const toggle = (name) => (isOn) => set({ operations: isOn ? [...form.operations, name] : form.operations.filter((it) => it !== name) });
-  return html`<${FormDialog} title="Add a rule" verb="Add" isReady=${form.operations.length > 0} submit=${submit} close=${close}>
+  return html`<${Guarded} title="Add a rule" verb="Add" isReady=${form.operations.length > 0} call="acls/create" body=${body} done=${done} close=${close}
+    asks=${() => ({ title: "Add a rule", verb: "Add anyway" })}>
     <div class="row">
       <${Choice} label="Permission" of=${[[false, "Allow"], [true, "Deny"]]} value=${form.deny} set=${(deny) => set({ deny })} />
       ${form.deny && html`<span class="quiet">This wins over all rules that allow.</span>`}
@@ -149,28 +169,31 @@ function CheckRight({ close }) {
 }
 
 function Quotas() {
-  const whose = (title, part) => ({ title, kind: "name clipped", value: (it) => (it[part] === "*" ? "Each" : it[part]) });
+  const whose = (title, part) => ({ title, kind: "name clipped", value: (it) => (it[part] === "*" ? "Each" : exact(it[part])) });
   const columns = [
     whose("User", "user"),
     whose("Client id", "client"),
     whose("Address", "ip"),
     { title: "Quota", kind: "mono", value: (it) => it.key },
     { title: "On each broker", kind: "number", value: (it) => it.value, show: (it) => QUOTAS[it.key]?.[1](it.value) ?? it.value },
-    actions((it) => html`<${Opens} dialog=${SetQuota} of=${{ quota: it }} icon="edit" label="Change the quota" />
-      ${remove("the quota", `${it.key} is no longer limited by this quota.`, "quotas/delete", it)}`),
+    actions((it) => html`<${Opens} dialog=${SetQuota} of=${{ quota: it }} may="quotas/set" icon="edit" label="Change the quota" />
+      ${removes("the quota", "quotas/set", DeleteQuota, { quota: it })}`),
   ];
   return html`<${Loaded} query=${useQuery("quotas")}>${(rows) => html`<${Card}>
     <${Table} label="Quotas" filter="Filter quotas" columns=${columns} rows=${rows} id=${(it) => JSON.stringify([it.user, it.client, it.ip, it.key])}
-      tools=${html`<div class="end">${adds(SetQuota, "Set quota")}</div>`}
+      tools=${html`<div class="end">${adds(SetQuota, "quotas/set", "Set quota")}</div>`}
       empty=${html`<${Empty} icon="timeline" title="No quotas">A quota limits how much a user, a client or an address may use of each broker.<//>`} />
   <//>`}<//>`;
 }
 
+const DeleteQuota = ({ quota, close }) => html`<${Confirm} title="Delete the quota" verb="Delete" text="${quota.key} is no longer limited by this quota."
+  submit=${() => post("quotas/delete", { ...quota, was: quota.value }).then(() => "Deleted the quota")} close=${close} />`;
+
 function SetQuota({ quota, close }) {
   const [form, bind] = useForm({ key: quota?.key ?? "producer_byte_rate", value: quota?.value ?? "", user: quota?.user ?? "", client: quota?.client ?? "", ip: quota?.ip ?? "" });
   const parts = form.key === "connection_creation_rate" ? { ip: "Address" } : { user: "User", client: "Client id" };
-  const whose = Object.fromEntries(Object.keys(parts).filter((it) => form[it]).map((it) => [it, form[it]]));
-  const submit = () => post("quotas/set", { ...whose, key: form.key, value: String(form.value) }).then(() => "Set the quota");
+  const whose = Object.fromEntries(Object.keys(parts).filter((it) => (quota ? form[it] : form[it].trim())).map((it) => [it, form[it]]));
+  const submit = () => post("quotas/set", { ...whose, key: form.key, was: quota?.value, value: String(form.value) }).then(() => "Set the quota");
   return html`<${FormDialog} title="Set a quota" verb="Set" isReady=${Object.keys(whose).length > 0} submit=${submit} close=${close}>
     <${Field} label="Quota"><select disabled=${Boolean(quota)} ...${bind("key")}>
       ${Object.entries(QUOTAS).map(([key, [text]]) => html`<option value=${key}>${text}</option>`)}

@@ -106,7 +106,7 @@ export function Connector({ name }) {
   const connector = query.data?.find((it) => it.name === name);
   return html`<${Heading} title=${name} parent="Connectors" badge=${connector && badge(stateOf(connector))}>
       ${connector && (connector.connector.state === "RUNNING" ? ["restart", "pause"] : ["resume"]).map((action) =>
-        html`<${Opens} key=${action} dialog=${Change} of=${{ name, action }}>${ACTIONS[action][0]}<//>`)}
+        html`<${Opens} key=${action} dialog=${Change} of=${{ name, action }} may="connectors/change">${ACTIONS[action][0]}<//>`)}
     <//>
     <${Loaded} query=${query}>${() => (connector
       ? html`<${Details} connector=${connector} />`

@@ -15,6 +15,7 @@ export function Login({ session }) {
   }, []);
   return html`<form ref=${element} class="card stack" onSubmit=${run}>
     <div><h1>Log in</h1><p class="quiet">You have the same rights here as with a Kafka client.</p></div>
+    ${session.ended && html`<${Notice} tone="info" role="status" title="Your session has ended"><p class="quiet">${sentence(session.ended)}.</p><//>`}
     <${Field} label="User"><input required autocomplete="username" autocapitalize="off" ...${bind("user")} /><//>
     <${Field} label="Password"><input required type="password" autocomplete="current-password" ...${bind("password")} /><//>
     ${error && html`<${ErrorNotice} error=${error} />`}

@@ -6,6 +6,7 @@ import { Badge, Card, Empty, html, Notice, sentence } from "../parts/basics.js";
 import { Confirm, Opens } from "../parts/dialog.js";
 import { actions, numbers, Table } from "../parts/table.js";
 import { link } from "../router.js";
+import { memberNames } from "./members.js";
 
 const TONES = { acquired: "good", delayed: "warn", dead: "bad" };
 const size = (it) => it.last - it.first + 1;
@@ -19,8 +20,8 @@ export const records = (rows) => sum(rows.map(size));
 
 export const Warnings = ({ warnings }) => warnings.map((it) => html`<${Notice} tone="warn" title=${sentence(it)} />`);
 
-export function InFlight({ group, in_flight: rows, members }) {
-  const clients = new Map(members.map((it) => [it.id, it.client]));
+export function InFlight({ group, in_flight: rows, members, movable_topics }) {
+  const clients = memberNames(members);
   const holder = (it) => clients.get(it.member) ?? it.member;
   const columns = [
     { title: "Topic", kind: "name clipped", value: (it) => it.topic },
@@ -31,7 +32,7 @@ export function InFlight({ group, in_flight: rows, members }) {
     numbers("Held for", (it) => it.held_s, seconds),
     numbers("Time left", (it) => it.remaining_s, seconds, "minor"),
     numbers("Deliveries", (it) => it.deliveries),
-    actions((it) => (it.remaining_s == null ? "" : html`<${Opens} dialog=${Confirm} kind="small" of=${release(group, it, holder(it))}>Release<//>`)),
+    actions((it) => (it.remaining_s == null ? "" : html`<${Opens} dialog=${Confirm} kind="small" may=${movable_topics.includes(it.topic)} of=${release(group, it, holder(it))}>Release<//>`)),
   ];
   const open = (it) => link(["topics", it.topic, "records"], { partition: it.partition, order: "oldest", from: it.first });
   return html`<${Card} title="In flight" tools=${html`<span class="quiet minor">Time left is that of the lock or the delay</span>`}>
@@ -41,10 +42,10 @@ export function InFlight({ group, in_flight: rows, members }) {
 }
 
 /** The attributes of the dialog that releases a row. */
-function release(group, { topic, partition, first, last, member }, holder) {
+function release(group, { topic, partition, first, last, member, deliveries }, holder) {
   const what = counted(size({ first, last }), "record");
   const submit = async () => {
-    const released = await post("group/release", { group, topic, partition, member, offsets: [first, last] });
+    const released = await post("group/release", { group, topic, partition, member, deliveries, offsets: [first, last] });
     return released.length ? `Released ${counted(records(released), "record")}` : "These records have moved on: nothing was changed";
   };
   const text = member

@@ -137,7 +137,7 @@ export function Record({ topic, place, filter, close }) {
         <h3>Headers <span class="quiet">· ${number(record.header_count)}</span></h3>
         <div class="mono"><${Facts} of=${record.headers.map((it) => [inFull(it.key), inFull(it.value)])} /></div>
       </section>`}
-      ${!record.decoded && isEditable(record) && html`<div><${Opens} dialog=${Produce} of=${{ topic, record }} icon="edit">Edit and produce again<//></div>`}`}<//></div>
+      ${!record.decoded && isEditable(record) && html`<div><${Opens} dialog=${Produce} of=${{ topic, record }} may=${topic.may.produce} icon="edit">Edit and produce again<//></div>`}`}<//></div>
   <//>`;
 }
 

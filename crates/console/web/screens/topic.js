@@ -5,6 +5,7 @@ import { bytes, counted, number, rate, sum } from "../format.js";
 import { Badge, Card, Field, Figures, Heading, html, Loaded, Tabs, useForm } from "../parts/basics.js";
 import { ChartCard } from "../parts/chart.js";
 import { FormDialog, Opens } from "../parts/dialog.js";
+import { Planned } from "../parts/plan.js";
 import { Settings } from "../parts/settings.js";
 import { numbers, Table } from "../parts/table.js";
 import { go, link } from "../router.js";
@@ -14,12 +15,13 @@ import { Records } from "./records.js";
 import { Changes } from "./timeline.js";
 import { healthBadge } from "./topics.js";
 import { Producers } from "./transactions.js";
+import { Trim } from "./trim.js";
 
 const TABS = {
   records: Records,
   partitions: Partitions,
   groups: ({ topic }) => html`<${GroupTable} query=${useQuery("groups")} topic=${topic.topic} />`,
-  settings: ({ topic }) => html`<${Settings} owner=${{ topic: topic.topic }} />`,
+  settings: ({ topic }) => html`<${Settings} owner=${{ topic: topic.topic }} id=${topic.id} />`,
   producers: ({ topic }) => html`<${Producers} topic=${topic.topic} />`,
   timeline: ({ topic }) => html`<${Changes} topic=${topic.topic} />`,
 };
@@ -37,8 +39,9 @@ export function Topic({ name, tab, query: wishes }) {
   });
   return html`<${Heading} title=${name} parent="Topics" badge=${badge}>
       ${topic && html`
-        <${Opens} dialog=${Delete} of=${{ topic }} kind="danger">Delete<//>
-        <${Opens} dialog=${Produce} of=${{ topic }} kind="primary" icon="add">Produce<//>`}
+        <${Opens} dialog=${Delete} of=${{ topic }} may=${topic.may["topic/delete"]} kind="danger">Delete<//>
+        <${Opens} dialog=${Trim} of=${{ topic }} may=${topic.may["topic/trim"]} kind="danger">Delete records<//>
+        <${Opens} dialog=${Produce} of=${{ topic }} may=${topic.may.produce} kind="primary" icon="add">Produce<//>`}
     <//>
     <${Loaded} query=${query}>${() => html`
       <${Figures} of=${[
@@ -73,7 +76,7 @@ function Partitions({ topic }) {
     numbers("Records", records),
     numbers("Size", (it) => it.bytes, bytes),
   ];
-  const tools = html`<${Opens} dialog=${Grow} of=${{ topic, count: most + 1 }} kind="small" icon="add">Add partitions<//>`;
+  const tools = html`<${Opens} dialog=${Grow} of=${{ topic, count: most + 1 }} may=${topic.may["topic/add-partitions"]} kind="small" icon="add">Add partitions<//>`;
   return html`<${Card} title="Partitions" tools=${tools}>
       <${Table} label="Partitions" columns=${columns} rows=${topic.partitions} id=${(it) => it.partition}
         href=${(it) => link(["topics", topic.topic, "records"], { partition: it.partition })} />
@@ -82,10 +85,10 @@ function Partitions({ topic }) {
       empty="No records were seen arriving" />`;
 }
 
-function Grow({ topic: { topic }, count, close }) {
+function Grow({ topic: { topic, id }, count, close }) {
   const [form, bind] = useForm({ partitions: count + 1 });
   const submit = async () => {
-    await post("topic/add-partitions", { topic, partitions: Number(form.partitions) });
+    await post("topic/add-partitions", { topic, topic_id: id, partitions: Number(form.partitions) });
     return `${topic} has ${counted(Number(form.partitions), "partition")}`;
   };
   return html`<${FormDialog} title="Add partitions to ${topic}" verb="Add" submit=${submit} close=${close}>
@@ -94,16 +97,13 @@ function Grow({ topic: { topic }, count, close }) {
   <//>`;
 }
 
-function Delete({ topic, close }) {
-  const [form, bind] = useForm({ name: "", id: topic.id });
-  const count = sum(topic.partitions.map(records));
-  const submit = async () => {
-    await post("topic/delete", { id: form.id });
+function Delete({ topic: { topic, id }, close }) {
+  const [form, bind] = useForm({ name: "" });
+  const done = () => {
     go(["topics"]);
-    return `Deleted ${topic.topic}`;
+    return `Deleted ${topic}`;
   };
-  return html`<${FormDialog} title="Delete ${topic.topic}" verb="Delete topic" isDangerous isReady=${form.name === topic.topic} submit=${submit} close=${close}>
-    <p>The topic is deleted with ${count == null ? "all its records" : counted(count, "record")} and the offsets that groups have in it. This cannot be undone.</p>
-    <${Field} label="Type the name of the topic"><input autocapitalize="off" ...${bind("name")} /><//>
-  <//>`;
+  return html`<${Planned} title="Delete ${topic}" verb="Delete topic" call="topic/delete" args=${{ topic, topic_id: id }}
+    isReady=${() => form.name === topic} done=${done} close=${close}
+    below=${html`<${Field} label="Type the name of the topic"><input autocapitalize="off" ...${bind("name")} /><//>`} />`;
 }

@@ -1,12 +1,13 @@
 // The list of topics.
 
-import { post, useQuery } from "../api.js";
+import { useQuery } from "../api.js";
 import { bytes, counted, rate, sum } from "../format.js";
 import { Badge, Card, Check, Empty, Field, Heading, html, Loaded, Pairs, useForm } from "../parts/basics.js";
-import { FormDialog, Opens } from "../parts/dialog.js";
+import { Opens } from "../parts/dialog.js";
+import { Guarded } from "../parts/plan.js";
 import { numbers, Table } from "../parts/table.js";
-import { go, link } from "../router.js";
-import { useMemo, useState } from "../vendor/hooks.js";
+import { go, link, useWishes } from "../router.js";
+import { useMemo } from "../vendor/hooks.js";
 
 /** The tone and the words for the state of partitions. */
 function health({ leaderless, damaged, under_replicated }) {
@@ -29,28 +30,33 @@ const COLUMNS = [
 
 export function Topics() {
   const query = useQuery("topics");
-  const [hasInternal, setInternal] = useState(false);
+  const [wishes, wish] = useWishes();
+  const hasInternal = Boolean(wishes.internal);
   const rows = useMemo(() => query.data?.filter((it) => hasInternal || !it.internal), [query.data, hasInternal]);
   const below = rows ? `${counted(rows.length, "topic")} with ${counted(sum(rows.map((it) => it.partitions)), "partition")}` : "\u00a0";
-  return html`<${Heading} title="Topics" below=${below}><${Opens} dialog=${Create} kind="primary" icon="add">Create topic<//><//>
+  return html`<${Heading} title="Topics" below=${below}><${Opens} dialog=${Create} may="topic/create" kind="primary" icon="add">Create topic<//><//>
     <${Loaded} query=${query}>${() => html`<${Card}>
       <${Table} label="Topics" filter="Filter topics" columns=${COLUMNS} rows=${rows} id=${(it) => it.topic}
-        href=${(it) => link(["topics", it.topic])}
-        tools=${html`<${Check} label="Internal topics" value=${hasInternal} set=${setInternal} />`}
+        typed=${[wishes.filter ?? "", (filter) => wish({ filter })]} href=${(it) => link(["topics", it.topic])}
+        tools=${html`<${Check} label="Internal topics" value=${hasInternal} set=${(isOn) => wish({ internal: isOn ? 1 : null })} />`}
         empty=${html`<${Empty} icon="topics" title="No topics yet">Create one here, or run <code>ottla topic create orders</code>.<//>`} />
     <//>`}<//>`;
 }
 
 function Create({ close }) {
   const [form, bind, set] = useForm({ topic: "", partitions: "", replicas: "", settings: [] });
-  const submit = async () => {
-    const topic = form.topic.trim();
-    const settings = Object.fromEntries(form.settings.map((it) => [it.key.trim(), it.value]));
-    await post("topic/create", { topic, partitions: Number(form.partitions) || null, replication_factor: Number(form.replicas) || null, settings });
+  const body = () => ({
+    topic: form.topic.trim(),
+    partitions: Number(form.partitions) || null,
+    replication_factor: Number(form.replicas) || null,
+    settings: Object.fromEntries(form.settings.map((it) => [it.key.trim(), it.value])),
+  });
+  const done = (_, { topic }) => {
     go(["topics", topic]);
     return `Created ${topic}`;
   };
-  return html`<${FormDialog} title="Create a topic" verb="Create" submit=${submit} close=${close}>
+  return html`<${Guarded} title="Create a topic" verb="Create" call="topic/create" body=${body} done=${done} close=${close}
+    asks=${(_, { topic }) => ({ title: `Create ${topic}`, verb: "Create anyway" })}>
     <${Field} label="Name" hint="Letters, digits, dots, dashes and underscores."><input required autocapitalize="off" ...${bind("topic")} /><//>
     <div class="pair">
       <${Field} label="Partitions"><input type="number" min="1" placeholder="Default" ...${bind("partitions")} /><//>

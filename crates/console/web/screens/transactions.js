@@ -1,9 +1,10 @@
 // Transactions, those that hang, and producers.
 
 import { post, useQuery } from "../api.js";
-import { duration, time } from "../format.js";
+import { duration, exactDuration, time } from "../format.js";
 import { Badge, Card, Choice, Empty, Heading, html, Loaded, Tabs } from "../parts/basics.js";
 import { Confirm, Opens } from "../parts/dialog.js";
+import { Planned } from "../parts/plan.js";
 import { actions, numbers, Table } from "../parts/table.js";
 import { link } from "../router.js";
 import { useState } from "../vendor/hooks.js";
@@ -18,8 +19,15 @@ export function Transactions({ name }) {
     <${Tabs} path=${["transactions"]} of=${Object.keys(TABS)} current=${current} /><${TABS[current]} />`;
 }
 
-const abort = (name, title, text, call, body) => html`<${Opens} dialog=${Confirm} kind="small danger"
-  of=${{ title, text, verb: "Abort transaction", submit: () => post(call, body).then(() => `Aborted ${name}`) }}>Abort<//>`;
+const Abort = ({ id, started, close }) => html`<${Planned} title="Abort the transaction of ${id}" verb="Abort transaction"
+  call="transactions/abort" args=${{ id, started }} done=${() => `Aborted ${id}`} close=${close} />`;
+
+const abortHanging = (it) => ({
+  title: `Abort in ${it.topic}-${it.partition}`,
+  text: `The records of producer ${it.producer} from offset ${it.open_from} on are never committed.`,
+  verb: "Abort transaction",
+  submit: () => post("transactions/abort-hanging", it).then(() => "Aborted the transaction"),
+});
 
 function List() {
   const columns = [
@@ -27,11 +35,10 @@ function List() {
     { title: "State", value: (it) => it.state, show: (it) => html`<${Badge} tone=${TONES[it.state]}>${it.state}<//>` },
     { title: "Partitions", kind: "clipped minor", value: (it) => it.partitions?.join(", ") },
     numbers("Open for", (it) => (it.started ? Date.now() - new Date(it.started) : null), duration),
-    numbers("Timeout", (it) => it.timeout_ms, duration, "minor"),
+    numbers("Timeout", (it) => it.timeout_ms, exactDuration, "minor"),
     numbers("Producer", (it) => it.producer, String, "minor"),
     numbers("Coordinator", (it) => it.coordinator, (it) => (it == null ? "–" : `Node ${it}`), "minor"),
-    actions((it) => it.state === "Ongoing" && abort(it.id, `Abort the transaction of ${it.id}`,
-      "Its records are never committed. Its producer is fenced, and has to start again.", "transactions/abort", { id: it.id })),
+    actions((it) => html`<${Opens} dialog=${Abort} of=${it} may=${it.may_abort} kind="small danger">Abort<//>`),
   ];
   return html`<${Loaded} query=${useQuery("transactions")}>${(rows) => html`<${Card}>
     <${Table} label="Transactions" filter=${rows.length > 0 && "Filter transactions"} columns=${columns} rows=${rows} id=${(it) => it.id}
@@ -67,8 +74,8 @@ export function Producers({ topic }) {
 function Hanging() {
   const [age, setAge] = useState("15m");
   const query = useQuery("transactions/hanging", { older_than: age }, { every: 15_000 });
-  const columns = [...PRODUCERS, actions((it) => abort("the transaction", `Abort in ${it.topic}-${it.partition}`,
-    `The records of producer ${it.producer} from offset ${it.open_from} on are never committed.`, "transactions/abort-hanging", it))];
+  const abort = (it) => html`<${Opens} dialog=${Confirm} of=${abortHanging(it)} may="transactions/abort-hanging" kind="small danger">Abort<//>`;
+  const columns = [...PRODUCERS, actions(abort)];
   return html`<${Card} title="Open in a partition, and unknown to the coordinators"
     tools=${html`<div class="row"><span class="quiet">Silent for</span><${Choice} label="Silent for" of=${AGES} value=${age} set=${setAge} /></div>`}>
     <${Loaded} query=${query}>${(rows) => html`<${Table} label="Hanging transactions" columns=${columns} rows=${rows} id=${producerId}

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::str::FromStr;
 
-use admin::exit::{Exit, Failure};
-use admin::output::printable;
 use anyhow::Result;
 use bytes::Bytes;
 use client::producer::partitioner::partition_of_key;
@@ -14,6 +12,10 @@ use env_tokio::TokioEnv;
 use protocol::Str;
 use records::{Header, Record};
 use types::{ErrorCode, Offset};
+
+use crate::exit::{Exit, Failure};
+use crate::output::printable;
+use crate::range;
 
 /// The broker adds headers with this prefix to a letter.
 const ERRORS: &str = "__dlq.errors.";
@@ -27,6 +29,51 @@ const CLOCK_AHEAD_MS_MAX: i64 = 3_600_000;
 
 /// The record of a letter and where it goes, or the letter's place and why it cannot be moved.
 pub(super) type Restored = Result<(TopicPartition, ProducerRecord), String>;
+
+/// What the headers of a dead letter tell. Any producer can write to its topic, so each can be missing.
+#[derive(Debug, serde::Serialize)]
+pub struct Letter {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: i64,
+    pub group: Option<String>,
+    pub cause: Option<String>,
+    pub deliveries: Option<i64>,
+    pub original_topic: Option<String>,
+    pub original_partition: Option<i32>,
+    pub original_offset: Option<i64>,
+}
+
+/// The number of letters in these partitions, and at most `count` of the newest.
+pub async fn newest(
+    admin: &mut Admin<TokioEnv>,
+    partitions: &[TopicPartition],
+    count: u16,
+) -> Result<(i64, Vec<Letter>)> {
+    let (mut total, mut letters, isolation) = (0, Vec::new(), Isolation::ReadCommitted);
+    for (at, ends) in range::ends(admin, partitions, isolation).await? {
+        total += ends.end - ends.start;
+        let mut next = ends.start.max(ends.end - i64::from(count));
+        while next < ends.end {
+            let (records, end) = read_some(admin, &at, next..ends.end, isolation).await?;
+            letters.extend(records.iter().map(|it| Letter {
+                partition: at.partition,
+                offset: it.offset.0,
+                timestamp: it.timestamp.0,
+                group: field(it, "group"),
+                cause: field(it, "message"),
+                deliveries: field(it, "delivery.count"),
+                original_topic: field(it, "topic"),
+                original_partition: field(it, "partition"),
+                original_offset: field(it, "offset"),
+            }));
+            next = end;
+        }
+        letters.sort_by_key(|it| std::cmp::Reverse((it.timestamp, it.offset)));
+        letters.truncate(count.into());
+    }
+    Ok((total, letters))
+}
 
 pub(super) struct Restorer {
     /// The topic of `--to`.

@@ -6,9 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin::exit::{Exit, Failure};
-use admin::output::{command, tell};
-use admin::range::{self, Ends};
 use anyhow::Result;
 use client::{
     Admin, CommittedOffset, ConsumerOptions, GroupConsumer, GroupOptions, GroupProtocol, Isolation,
@@ -20,6 +17,9 @@ use protocol::Str;
 use types::Offset;
 
 use super::letters::{letter_of, partition_count, read_some};
+use crate::exit::{Exit, Failure};
+use crate::output::{command, tell};
+use crate::range::{self, Ends};
 
 /// Brokers accept 4,096 bytes of metadata by default.
 const METADATA_BYTES_MAX: usize = 3_000;
@@ -33,8 +33,9 @@ const POLL: Duration = Duration::from_millis(500);
 /// After this time, the command says what it waits for.
 const QUIET_WAIT: Duration = Duration::from_secs(5);
 
-fn group_of(letters: &Topic) -> Str {
-    Str::from(format!("ottla-redrive-{}", letters.name))
+/// The group that stores the progress in a topic of letters.
+pub fn group_of(letters: &str) -> Str {
+    Str::from(format!("ottla-redrive-{letters}"))
 }
 
 /// The progress in one partition of letters.
@@ -54,7 +55,7 @@ impl Progress {
         letters: &Topic,
         ends: &BTreeMap<TopicPartition, Ends>,
     ) -> Result<Vec<Progress>> {
-        let group = group_of(letters);
+        let group = group_of(&letters.name);
         let failed = |error: client::Error| {
             Failure::client(&format!("reading the offsets of group {group}"), &error)
         };
@@ -169,7 +170,7 @@ pub(super) struct Lock {
 
 impl Lock {
     pub async fn take(admin: &mut Admin<TokioEnv>, letters: &Topic) -> Result<Lock> {
-        let (group, cluster) = (group_of(letters), admin.cluster());
+        let (group, cluster) = (group_of(&letters.name), admin.cluster());
         let (env, options) = (cluster.env(), cluster.options().clone());
         let failed =
             |error: client::Error| Failure::client(&format!("joining group {group}"), &error);

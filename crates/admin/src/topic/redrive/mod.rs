@@ -1,4 +1,4 @@
-//! `ottla topic redrive`: moves dead letters back to their topics, each exactly once.
+//! Moves dead letters back to their topics, each exactly once.
 //!
 //! It uses no transaction. A share group reads aborted records by default, so its workers would get the copies of a
 //! killed run, and then those of the next run. Instead, a chunk of letters takes three steps:
@@ -11,7 +11,7 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `letters` | makes the record of a letter |
+//! | `letters` | reads letters, and makes their records |
 //! | `progress` | what is committed, and the lock that lets only one run work on a topic |
 
 mod letters;
@@ -19,55 +19,32 @@ mod progress;
 
 use std::collections::BTreeMap;
 
-use admin::completion;
-use admin::confirm::Consent;
-use admin::connect::Deadline;
-use admin::exit::{Exit, Failure, Tally};
-use admin::output::{self, Output, counted, rows, table, tell};
-use admin::range::{self, Ends};
-use admin::topic::{find, partitions_of};
 use anyhow::Result;
-use clap::Args;
 use client::{Admin, Isolation, Producer, ProducerOptions, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use types::Offset;
 
 use self::letters::{Restored, Restorer, read_some};
 use self::progress::{Lock, Progress};
-use crate::produce::REQUEST_BYTES_MAX;
+use super::{REQUEST_BYTES_MAX, find_again, partitions_of};
+use crate::exit::{Exit, Failure};
+use crate::output::{counted, rows};
+use crate::range::{self, Ends};
+
+pub use self::letters::{Letter, newest};
+pub use self::progress::group_of;
 
 /// A chunk ends at this size. Its letters can be much smaller than their records.
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 
-/// Move the dead letters of share groups back to the topics and partitions that they came from.
-///
-/// A record keeps its key, its value and its headers. It gets the current time, and the header `__dlq.redriven.from`,
-/// which names its letter. If a letter has no copy of its record, the record is read from its topic. All groups that read
-/// the topic get the record again. Moved letters are deleted.
-///
-/// If the command is killed, run it again: no letter is lost or moved twice. The consumer group `ottla-redrive-TOPIC`
-/// stores how far it has come.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  ottla topic redrive dlq.orders --dry-run
-  ottla topic redrive dlq.orders --yes
-  ottla topic redrive dlq.orders --to copy --keep")]
-pub(super) struct Redrive {
-    /// The dead-letter topic.
-    #[arg(add = completion::topics())]
-    topic: String,
-    /// Move all letters to this topic instead. The key of a record chooses its partition.
-    #[arg(long, value_name = "TOPIC", add = completion::topics())]
-    to: Option<String>,
-    /// Do not delete the letters. Later runs skip them until the group's offsets expire, by default after a week.
-    #[arg(long)]
-    keep: bool,
-    /// Give up the letters whose record or topic is gone, instead of refusing to begin.
-    #[arg(long)]
-    discard_unmovable: bool,
-    #[command(flatten)]
-    consent: Consent,
+#[derive(Default)]
+pub struct Options {
+    /// The topic for all letters, instead of those that they came from.
+    pub to: Option<Topic>,
+    /// Whether moved letters stay in their topic, too.
+    pub keep: bool,
+    /// Whether letters that cannot be moved are given up. Otherwise the first one ends the run.
+    pub discard_unmovable: bool,
 }
 
 rows! {
@@ -82,72 +59,13 @@ rows! {
     }
 }
 
-pub(super) async fn run(
-    admin: &mut Admin<TokioEnv>,
-    args: &Redrive,
-    output: Output,
-    deadline: &Deadline,
-) -> Result<Exit> {
-    if args.to.as_ref() == Some(&args.topic) {
-        return Err(Failure::usage("--to must name another topic than that of the letters").into());
-    }
-    admin.cluster().require_current_offsets();
-    let mut topics = Vec::new();
-    for name in [&args.topic].into_iter().chain(&args.to) {
-        let mut tally = Tally::default();
-        topics.extend(find(admin, std::slice::from_ref(name), &mut tally).await?);
-        if tally.exit() != Exit::Ok {
-            return Ok(tally.exit());
-        }
-    }
-    let source = topics.remove(0);
-    // A record that fails again comes behind these ends, so it is not moved in a circle.
-    let partitions = partitions_of(&source, &[])?;
-    let ends = range::ends(admin, &partitions, Isolation::ReadCommitted).await?;
-    let mut mover = Mover {
-        admin,
-        args,
-        source,
-        ends,
-        restorer: Restorer::new(topics.pop()),
-    };
-    let plan = deadline.suspended(mover.plan()).await?;
-    if mover.ends.values().all(|it| it.start >= it.end) || (args.keep && plan.counts.is_empty()) {
-        tell!("{} has no letters to move: nothing was changed", args.topic);
-        output::outcome(output, &plan.rows())?;
-        return Ok(Exit::Ok);
-    }
-    if let Some(failure) = plan.unmovable() {
-        if !args.discard_unmovable && !args.consent.dry_run {
-            return Err(failure.into());
-        }
-        tell!("{}", failure.message);
-    }
-    let fate = if args.keep {
-        "stay there, too"
-    } else {
-        "are then deleted"
-    };
-    let question = format!(
-        "The letters of {} will be moved to these partitions, and {fate}:\n{}",
-        args.topic,
-        table(Output::Table, &plan.rows())
-    );
-    if !args.consent.to(&question, deadline).await? {
-        output::list(output, &plan.rows())?;
-        return Ok(Exit::Ok);
-    }
-    let moved = deadline.suspended(mover.move_all()).await?;
-    args.consent
-        .report(output, &moved.rows(), &Tally::default())?;
-    Ok(Exit::Ok)
-}
-
-struct Mover<'a> {
+/// One run. It moves only the letters that were there when it was made.
+pub struct Mover<'a> {
     admin: &'a mut Admin<TokioEnv>,
-    args: &'a Redrive,
+    options: Options,
     source: Topic,
-    ends: BTreeMap<TopicPartition, Ends>,
+    /// A record that fails again comes behind these ends, so it is not moved in a circle.
+    pub ends: BTreeMap<TopicPartition, Ends>,
     restorer: Restorer,
 }
 
@@ -158,8 +76,25 @@ struct Chunk {
     end: i64,
 }
 
-impl Mover<'_> {
-    async fn plan(&mut self) -> Result<Summary> {
+impl<'a> Mover<'a> {
+    pub async fn new(
+        admin: &'a mut Admin<TokioEnv>,
+        source: Topic,
+        options: Options,
+    ) -> Result<Mover<'a>> {
+        admin.cluster().require_current_offsets();
+        let partitions = partitions_of(&source, &[])?;
+        let ends = range::ends(admin, &partitions, Isolation::ReadCommitted).await?;
+        Ok(Mover {
+            admin,
+            restorer: Restorer::new(options.to.clone()),
+            options,
+            source,
+            ends,
+        })
+    }
+
+    pub async fn plan(&mut self) -> Result<Summary> {
         let mut summary = Summary::default();
         for mut progress in Progress::load(self.admin, &self.source, &self.ends).await? {
             while let Some(chunk) = self.next_chunk(&progress).await? {
@@ -170,7 +105,7 @@ impl Mover<'_> {
         Ok(summary)
     }
 
-    async fn move_all(&mut self) -> Result<Summary> {
+    pub async fn move_all(&mut self) -> Result<Summary> {
         let mut lock = Lock::take(self.admin, &self.source).await?;
         // After an error, a write may still be under way. The lock then lasts until the session ends, as after a kill.
         let moved = self.move_locked(&mut lock).await?;
@@ -192,12 +127,15 @@ impl Mover<'_> {
         let producer = Producer::new(cluster.env(), cluster.options().clone(), options);
         let producer = producer.map_err(|error| Failure::client("producing", &error))?;
         let mut summary = Summary::default();
+        find_again(self.admin, &self.source.name, self.source.id).await?;
         // Another run may have moved letters since the plan.
         self.refresh_starts().await?;
         for mut progress in Progress::load(self.admin, &self.source, &self.ends).await? {
             while let Some(chunk) = self.next_chunk(&progress).await? {
                 summary.add(&chunk);
-                if let Some(failure) = summary.unmovable().filter(|_| !self.args.discard_unmovable)
+                if let Some(failure) = summary
+                    .unmovable()
+                    .filter(|_| !self.options.discard_unmovable)
                 {
                     return Err(failure.into());
                 }
@@ -263,7 +201,7 @@ impl Mover<'_> {
     }
 
     async fn delete_moved(&mut self, progress: &Progress) -> Result<()> {
-        if self.args.keep || progress.next <= self.ends[&progress.at].start {
+        if self.options.keep || progress.next <= self.ends[&progress.at].start {
             return Ok(());
         }
         let before = [(progress.at.clone(), Some(Offset(progress.next)))];
@@ -308,8 +246,8 @@ async fn write(
 
 /// The number of letters for each partition. `None` counts those that cannot be moved.
 #[derive(Default)]
-struct Summary {
-    counts: BTreeMap<Option<TopicPartition>, u64>,
+pub struct Summary {
+    pub counts: BTreeMap<Option<TopicPartition>, u64>,
     /// Why the first of those cannot be moved.
     reason: Option<String>,
 }
@@ -325,7 +263,7 @@ impl Summary {
         }
     }
 
-    fn unmovable(&self) -> Option<Failure> {
+    pub fn unmovable(&self) -> Option<Failure> {
         let (count, reason) = (self.counts.get(&None)?, self.reason.as_ref()?);
         let text = format!(
             "{} cannot be moved; the first is {reason}",
@@ -335,7 +273,7 @@ impl Summary {
         Some(Failure::new(Exit::Precondition, text).next(next))
     }
 
-    fn rows(&self) -> Vec<Redriven> {
+    pub fn rows(&self) -> Vec<Redriven> {
         let row = |(target, letters): (&Option<TopicPartition>, &u64)| Redriven {
             topic: target.as_ref().map(|it| it.topic.to_string()),
             partition: target.as_ref().map(|it| it.partition),
