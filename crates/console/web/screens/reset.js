@@ -28,11 +28,11 @@ const PLAN = [
  */
 function useIdle(shown, why) {
   /** @type {Group} */
-  const { members } = useQuery("group", { group: shown.group }, { every: 2000 }).data ?? shown;
+  const { members, uncommitted } = useQuery("group", { group: shown.group }, { every: 2000 }).data ?? shown;
   const notice = members.length > 0 && html`<${Notice} tone="warn" title="The group has ${counted(members.length, "member")}">
     <p class="quiet">Stop its consumers first. ${why}</p>
   <//>`;
-  return { is_idle: members.length === 0, notice };
+  return { is_idle: members.length === 0, notice, uncommitted };
 }
 
 /**
@@ -51,7 +51,7 @@ export function Reset({ group, close }) {
   const topics = group.movable_topics;
   const mayMoveAll = group.partitions.every((it) => topics.includes(it.topic));
   const [form, bind, set] = useForm({ to: "start", topic: mayMoveAll ? "" : topics[0], partition: "", time: "", offset: "", shift: "" });
-  const { is_idle, notice } = useIdle(group, "They would overwrite the new offsets.");
+  const { is_idle, notice, uncommitted } = useIdle(group, "They would overwrite the new offsets.");
   const to = target(form);
   const args = to && { group: group.group, to, topic: form.topic || undefined, partition: form.partition || undefined, is_idle };
   const choose = (/** @type {{target: HTMLSelectElement}} */ { target }) => {
@@ -60,8 +60,8 @@ export function Reset({ group, close }) {
   };
   const details = (/** @type {{rows: NewOffset[]}} */ { rows }) => html`
     <${Card}><${Table} label="Preview" columns=${PLAN} rows=${rows} id=${(/** @type {NewOffset} */ it) => `${it.topic} ${it.partition}`} pageSize=${6} /><//>
-    ${!form.topic && group.uncommitted > 0 && html`<p class="quiet">
-      This leaves out ${counted(group.uncommitted, "partition")} without a committed offset: choose a topic to set all its partitions.
+    ${!form.topic && uncommitted > 0 && html`<p class="quiet">
+      This leaves out ${counted(uncommitted, "partition")} without a committed offset: choose a topic to set all its partitions.
     </p>`}`;
   return html`<${Planned} kind="wide" title="Reset the offsets of ${group.group}" verb="Set offsets" isDangerous=${false} close=${close}
     call="group/seek" from="group/plan" args=${args} sendsRows details=${details} isReady=${() => is_idle}
