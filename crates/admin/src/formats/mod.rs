@@ -281,7 +281,7 @@ pub fn to_base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-pub(crate) fn from_base64(text: &[u8]) -> Result<Vec<u8>, String> {
+pub fn from_base64(text: &[u8]) -> Result<Vec<u8>, String> {
     STANDARD
         .decode(text)
         .map_err(|error| format!("is not base64: {error}"))

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use registry::schema::protobuf_messages::decode_dynamic;
+use registry::schema::protobuf_messages::reflect::ReflectMessage as _;
 use registry::schema::wire::{self, KEY_HEADER, VALUE_HEADER};
-use registry::{Error, Registry, SchemaId};
+use registry::{Error, Format, Registry, SchemaId};
 
 /// Random bytes can name any number of ids.
 const UNUSABLE_MAX: usize = 10_000;
@@ -39,6 +41,14 @@ impl<'a> Framed<'a> {
             let id = wire::id(header, data).filter(|id| !matches!(id, SchemaId::Id(..=0)))?;
             Some(Framed { id, header, data })
         })
+    }
+
+    /// A guess without a registry. A high id is more likely a part of a big-endian number.
+    pub fn is_plausible(&self) -> bool {
+        match self.id {
+            SchemaId::Id(id) => id < 1_000_000,
+            SchemaId::Guid(_) => self.header.is_some(),
+        }
     }
 }
 
@@ -85,6 +95,18 @@ impl Decoder {
     /// The number of schemas that it has asked for in vain.
     pub fn misses(&self) -> usize {
         self.unusable.len()
+    }
+
+    /// The format of a schema that it has fetched.
+    pub fn format(&self, id: SchemaId) -> Option<Format> {
+        Some(self.registry.cached(id)?.format())
+    }
+
+    /// The full name of the Protobuf message that the data are.
+    pub fn message(&self, Framed { id, header, data }: Framed<'_>) -> Option<String> {
+        let (_, payload) = wire::split(header, data).ok()?;
+        let message = decode_dynamic(&self.registry.cached(id)?, &payload).ok()?;
+        Some(message.descriptor().full_name().to_owned())
     }
 
     /// One line of JSON, or why there is none.

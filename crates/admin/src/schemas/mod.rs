@@ -4,9 +4,11 @@
 //! |---|---|
 //! | `options` | decides which registry a command uses |
 //! | `decoder` | turns the keys and values that have a schema into JSON |
+//! | `encoder` | turns JSON into keys and values that have a schema |
 //! | `subjects` | lists subjects, and shows and compares their versions |
 
 mod decoder;
+mod encoder;
 pub mod options;
 pub mod subjects;
 
@@ -15,6 +17,7 @@ use registry::Error;
 use crate::exit::{Exit, Failure};
 
 pub use self::decoder::{Decoder, Framed};
+pub use self::encoder::{Encoding, Mismatch, Part};
 
 /// The failure for an error of a registry. `what` names the attempt: "listing subjects".
 pub fn failure(what: &str, error: &Error) -> Failure {

@@ -6,7 +6,7 @@ use admin::schemas::{Decoder, Framed, failure};
 use anyhow::Result;
 use bytes::Bytes;
 use client::ConsumerRecord;
-use registry::{Registry, SchemaId};
+use registry::Registry;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -92,14 +92,9 @@ pub(super) fn keeps_bytes(pieces: &[Piece]) -> bool {
     })
 }
 
-/// A high id is more likely a part of a big-endian number.
 pub(super) fn seems_to_have_schema(record: &ConsumerRecord) -> bool {
     let [_, value] = parts(record);
-    let is_plausible = |it: Framed<'_>| match it.id {
-        SchemaId::Id(id) => id < 1_000_000,
-        SchemaId::Guid(_) => !record.headers.is_empty(),
-    };
-    !record.at.topic.starts_with("__") && value.is_some_and(is_plausible)
+    !record.at.topic.starts_with("__") && value.is_some_and(|it| it.is_plausible())
 }
 
 fn parts(record: &ConsumerRecord) -> [Option<Framed<'_>>; 2] {

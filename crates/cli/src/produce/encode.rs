@@ -1,4 +1,4 @@
-//! `--schema` and `--key-schema`: turns JSON into the bytes that Confluent's serializers write.
+//! `--schema` and `--key-schema`: reads keys and values as JSON, and encodes them.
 
 use std::cell::RefCell;
 use std::io::BufRead;
@@ -9,14 +9,12 @@ use admin::exit::{Exit, Failure};
 use admin::formats::read::Reader;
 use admin::input::ReadRecord;
 use admin::schemas::options::RegistryOptions;
-use admin::schemas::{Doing as _, subjects};
+use admin::schemas::{Encoding, Mismatch, Part};
 use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use client::ProducerRecord;
-use registry::schema::wire;
-use registry::{Registry, Schema, Version};
-use serde::de::IgnoredAny;
+use registry::Version;
 
 use super::values::Values;
 
@@ -47,12 +45,6 @@ pub(super) struct Encoder {
     lines: Option<mpsc::Receiver<u64>>,
 }
 
-struct Encoding {
-    id: i32,
-    schema: Schema,
-    message: Option<String>,
-}
-
 impl Encoder {
     pub(super) async fn fetch(options: &SchemaOptions, connect: &Connect) -> Result<Encoder> {
         let mut encoder = Encoder::default();
@@ -70,12 +62,13 @@ impl Encoder {
             .registry
             .required(&connect.target, connect.timeout)?;
         if let Some(subject) = &options.key_schema {
-            encoder.key = Some(Encoding::fetch(&registry, subject, Version::Latest, None).await?);
+            encoder.key =
+                Some(Encoding::of_subject(&registry, subject, Version::Latest, None).await?);
         }
         if let Some(subject) = &options.schema {
             let version = options.schema_version.unwrap_or(Version::Latest);
             let message = options.schema_message.clone();
-            encoder.value = Some(Encoding::fetch(&registry, subject, version, message).await?);
+            encoder.value = Some(Encoding::of_subject(&registry, subject, version, message).await?);
         }
         Ok(encoder)
     }
@@ -126,72 +119,33 @@ impl Encoder {
         self.value.is_some() && record.key.is_none() && record.value.as_ref().is_some_and(is_blank)
     }
 
-    /// A null stays a null, so that it deletes its key in a compacted topic.
     pub(super) fn encode(
         &self,
         mut record: ProducerRecord,
         line: Option<u64>,
     ) -> Result<ProducerRecord, Failure> {
-        let parts = [
-            ("key", &self.key, &mut record.key),
-            ("value", &self.value, &mut record.value),
-        ];
-        for (part, encoding, data) in parts {
-            if let (Some(encoding), Some(data)) = (encoding, data) {
-                *data = encoding.encode(data).map_err(|(offset, why)| {
-                    let id = encoding.id;
-                    let what = match (line, offset as u64) {
-                        (None, _) => format!("the {part} of the next record"),
-                        (Some(line), 0) => format!("line {line}: the {part}"),
-                        (Some(line), offset) => format!(
-                            "line {}: the {part} that starts in line {line}",
-                            line + offset
-                        ),
-                    };
-                    Failure::new(
-                        Exit::Failed,
-                        format!("{what} does not match schema {id}: {why}"),
-                    )
-                    .next(format!("`ottla schema show --id {id}` prints the schema"))
-                })?;
-            }
+        for (part, encoding) in [(Part::Key, &self.key), (Part::Value, &self.value)] {
+            let Some(encoding) = encoding else {
+                continue;
+            };
+            let applied = encoding.apply(part, &mut record);
+            applied.map_err(|Mismatch { line_ends, why }| {
+                let (id, part) = (encoding.id, part.name());
+                let what = match (line, line_ends as u64) {
+                    (None, _) => format!("the {part} of the next record"),
+                    (Some(line), 0) => format!("line {line}: the {part}"),
+                    (Some(line), offset) => format!(
+                        "line {}: the {part} that starts in line {line}",
+                        line + offset
+                    ),
+                };
+                Failure::new(
+                    Exit::Failed,
+                    format!("{what} does not match schema {id}: {why}"),
+                )
+                .next(format!("`ottla schema show --id {id}` prints the schema"))
+            })?;
         }
         Ok(record)
-    }
-}
-
-impl Encoding {
-    async fn fetch(
-        registry: &Registry,
-        subject: &str,
-        version: Version,
-        message: Option<String>,
-    ) -> Result<Encoding> {
-        let found = subjects::version(registry, subject, version, false).await?;
-        let schema = registry.parse(&found.definition).await;
-        Ok(Encoding {
-            id: found.id,
-            schema: schema.doing(&format!("reading the schema of {subject}"))?,
-            message,
-        })
-    }
-
-    /// The error has the number of line ends before its place.
-    fn encode(&self, json: &[u8]) -> Result<Bytes, (usize, String)> {
-        let json = std::str::from_utf8(json).map_err(|_| (0, "it is not UTF-8".to_owned()))?;
-        let payload = self.schema.from_json(json, self.message.as_deref());
-        let payload = payload.map_err(|error| match serde_json::from_str::<IgnoredAny>(json) {
-            Ok(_) => (error.line_in(json), error.to_string()),
-            Err(syntax) => {
-                // Its position counts from the start of the value, and not of the input.
-                let text = syntax.to_string();
-                let why = text.split(" at line ").next().unwrap_or_default();
-                (
-                    syntax.line().saturating_sub(1),
-                    format!("it is not JSON: {why}"),
-                )
-            }
-        })?;
-        Ok(wire::frame(self.id, &payload).into())
     }
 }
