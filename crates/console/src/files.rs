@@ -17,6 +17,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "screens/access.js" "screens/connectors.js" "screens/group.js" "screens/groups.js" "screens/links.js" "screens/login.js" "screens/nodes.js"
     "screens/overview.js" "screens/produce.js" "screens/queue.js" "screens/record.js" "screens/records.js"
     "screens/schemas.js" "screens/timeline.js" "screens/topic.js" "screens/topics.js" "screens/transactions.js"
+    "records/formats.js" "records/range.js" "records/search.js" "zone.js"
     "vendor/hooks.js" "vendor/htm.js" "vendor/preact.js"
 };
 

@@ -221,7 +221,6 @@ impl Worker {
             user,
             schemas,
             input,
-            body: &job.body,
         };
         let result = match is_post {
             true => api::change(name, call).await,

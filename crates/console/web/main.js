@@ -20,6 +20,7 @@ import { Topics } from "./screens/topics.js";
 import { Transactions } from "./screens/transactions.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
+import { BROWSER_ZONE } from "./zone.js";
 
 const SECTIONS = [
   { id: "overview", title: "Overview", screen: Overview },
@@ -95,6 +96,7 @@ function Account({ session }) {
     <div>
       <p><strong>${session.user ?? "Anonymous"}</strong></p>
       <p class="quiet">Node ${session.node} · ${session.read_only ? "read-only" : `v${session.version}`}</p>
+      <p class="quiet" title="Times are in ${BROWSER_ZONE}">Times in ${BROWSER_ZONE}</p>
     </div>
     <button class="plain square" aria-label="Light or dark" title="Light or dark" onClick=${switchTheme}>
       <${Icon} name="theme" />

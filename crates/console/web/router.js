@@ -9,6 +9,8 @@ export function link(path, query = {}) {
 
 export function go(path, query) {
   location.hash = link(path, query);
+  // The browser's own event can come after the user's next change, which would then start from the old address.
+  dispatchEvent(new Event("hashchange"));
 }
 
 function current() {

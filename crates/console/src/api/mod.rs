@@ -6,6 +6,7 @@ mod access;
 mod cluster;
 mod connectors;
 mod groups;
+mod produce;
 mod records;
 mod schemas;
 mod settings;
@@ -41,8 +42,6 @@ pub(super) struct Call<'a> {
     pub user: User,
     pub schemas: Option<Schemas>,
     pub input: Value,
-    /// The text of `input`, in which numbers have all their digits.
-    pub body: &'a [u8],
 }
 
 pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
@@ -56,6 +55,7 @@ pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
         "topics" => topics::list(call).await,
         "topic" => topics::show(call).await,
         "record" => records::show(call).await,
+        "produce/conventions" => produce::conventions(call).await,
         "subjects" => schemas::list(call).await,
         "subject" => schemas::show(call).await,
         "connectors" => connectors::list(call).await,
@@ -80,7 +80,7 @@ pub(super) async fn change(name: &str, call: Call<'_>) -> Answer {
         "topic/create" => topics::create(call).await,
         "topic/add-partitions" => topics::add_partitions(call).await,
         "topic/delete" => topics::delete(call).await,
-        "produce" => records::produce(call).await,
+        "produce" => produce::write(call).await,
         "connectors/change" => connectors::change(call).await,
         "group/seek" => groups::seek(call).await,
         "group/release" => groups::release(call).await,

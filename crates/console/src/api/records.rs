@@ -1,14 +1,12 @@
-//! Reads one record, and writes one.
+//! Reads one record.
 
-use admin::exit::Failure;
-use admin::formats;
+use admin::range::{self, Ends};
 use admin::topic::partitions_of;
 use axum::http::StatusCode;
-use client::{Isolation, Producer, ProducerOptions, TopicPartition};
-use serde_json::json;
+use client::{Isolation, TopicPartition};
 
 use super::{Answer, Call};
-use crate::problem::{Attempt as _, Problem};
+use crate::problem::Problem;
 use crate::search::filter::Filter;
 use crate::search::reader::Reader;
 use crate::search::shown::{Limits, Shown};
@@ -17,56 +15,38 @@ use crate::search::shown::{Limits, Shown};
 pub(super) async fn show(call: Call<'_>) -> Answer {
     let (topic, offset): (_, i64) = (call.text("topic")?, call.parse("offset")?);
     let at = TopicPartition::new(topic.as_str(), call.parse("partition")?);
-    partitions_of(
+    let partitions = partitions_of(
         &super::find_topic(call.admin, &topic).await?,
         &[at.partition],
     )?;
     let filter: Option<String> = call.take("filter")?;
     let filter = Filter::parse(&filter.unwrap_or_default()).map_err(Problem::invalid)?;
+    let isolation = Isolation::ReadUncommitted;
+    let Ends { start, end } = range::ends(call.admin, &partitions, isolation).await?[&at];
+    let missing = |what: &str, why: &str| {
+        let what = format!("the record at offset {offset} of {at} {what}");
+        Problem::new(StatusCode::NOT_FOUND, what).next(why)
+    };
+    if (0..start).contains(&offset) {
+        let why = format!("retention or a trim has removed all records before offset {start}");
+        return Err(missing("was deleted", &why));
+    } else if !(start..end).contains(&offset) {
+        let why = format!("the next record of this partition gets offset {end}");
+        return Err(missing("does not exist", &why));
+    }
     let mut found = None;
-    let mut reader = Reader::new(call.admin, Isolation::ReadUncommitted)
-        .decoding(call.schemas.map(|it| it.registry), false);
-    let range = offset..offset.saturating_add(1);
+    let mut reader =
+        Reader::new(call.admin, isolation).decoding(call.schemas.map(|it| it.registry), false);
     reader
-        .read(&at, range, &mut |record| {
+        .read(&at, offset..offset + 1, &mut |record| {
             found = Some(Shown::new(&topic, record).json(at.partition, &filter, Limits::WHOLE));
             false
         })
         .await?;
-    found.ok_or_else(|| {
-        Problem::new(
-            StatusCode::NOT_FOUND,
-            format!("{at} has no record at offset {offset}"),
-        )
-    })
-}
-
-/// The body is a record as `ottla produce -f json` reads it.
-pub(super) async fn produce(call: Call<'_>) -> Answer {
-    let record = formats::json::parse(call.body).map_err(Problem::invalid)?;
-    let topic = super::find_topic(call.admin, &record.topic).await?;
-    partitions_of(&topic, record.partition.as_slice())?;
-    let cluster = call.admin.cluster();
-    let (client, what) = (
-        cluster.options().clone(),
-        format!("producing to {}", topic.name),
-    );
-    let options = ProducerOptions {
-        allow_auto_create: false,
-        delivery_timeout: client.timeout,
-        // The topic's limit decides.
-        request_bytes_max: 4 << 20,
-        ..ProducerOptions::default()
-    };
-    let producer = Producer::new(cluster.env(), client, options).when(&what)?;
-    let delivered = producer
-        .send(record)
-        .await
-        .when(&what)?
-        .await
-        .map_err(|error| Failure {
-            message: format!("{what}: {error}"),
-            ..Failure::client(&what, &error.error)
-        })?;
-    Ok(json!({ "partition": delivered.partition, "offset": delivered.offset.map(|it| it.0) }))
+    let why = "compaction has removed it, or the offset is that of a transaction's marker";
+    let mut record = found.ok_or_else(|| missing("is not there", why))?;
+    reader
+        .add_outcomes(&at, vec![(offset, &mut record)])
+        .await?;
+    Ok(record)
 }

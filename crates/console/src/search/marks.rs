@@ -2,42 +2,21 @@
 
 use std::ops::Range;
 
-use serde::de::{DeserializeOwned, IgnoredAny};
-
 use super::filter::{Part, Term};
 
 /// For one key, value or header.
 const MARKS_MAX: usize = 200;
 
 /// The ranges of bytes in `text` that these terms have found: sorted, and without overlaps.
-pub(super) fn find(terms: &[&Term], part: Part, text: &str) -> Vec<Range<usize>> {
-    let lower = std::cell::LazyCell::new(|| text.to_ascii_lowercase());
-    let mut marks = Vec::new();
-    for term in terms {
-        let (within, word) = match term {
-            Term::Contains(searched, word) if searched.covers(part) => {
-                (Some(0..text.len()), Some(word))
-            }
-            Term::KeyIs(_) if part == Part::Key => (Some(0..text.len()), None),
-            Term::Field(pointer, ..) if part == Part::Value => (locate(text, pointer), None),
-            Term::FieldContains(pointer, word) if part == Part::Value => {
-                (locate(text, pointer), Some(word))
-            }
-            _ => continue,
-        };
-        let (Some(within), Some(word)) = (within.clone(), word) else {
-            marks.extend(within);
-            continue;
-        };
-        let starts = word
-            .find_iter(lower[within.clone()].as_bytes())
-            .take(MARKS_MAX);
-        marks.extend(
-            starts
-                .map(|it| within.start + it)
-                .map(|it| it..it + word.needle().len()),
-        );
-    }
+///
+/// `header` is the name, if `text` is a header's value.
+pub(super) fn find(
+    terms: &[&Term],
+    part: Part,
+    header: Option<&[u8]>,
+    text: &str,
+) -> Vec<Range<usize>> {
+    let mut marks = Vec::from_iter(terms.iter().flat_map(|it| it.places(part, header, text)));
     marks.retain(|it| !it.is_empty());
     marks.sort_by_key(|it| it.start);
     marks.dedup_by(|later, kept| {
@@ -68,73 +47,6 @@ pub(super) fn for_browser(
     marks.filter(|[start, end]| start < end).collect()
 }
 
-/// Where the value at a JSON pointer stands in the text.
-fn locate(text: &str, pointer: &str) -> Option<Range<usize>> {
-    let mut found = 0..text.len();
-    for step in pointer.split('/').skip(1) {
-        let step = step.replace("~1", "/").replace("~0", "~");
-        let mut cursor = Cursor {
-            text,
-            at: found.start,
-        };
-        let is_object = cursor.sign()? == b'{';
-        let mut child = None;
-        for index in 0.. {
-            let name = match is_object {
-                true => {
-                    cursor
-                        .value::<String>()
-                        .filter(|_| cursor.sign() == Some(b':'))?
-                        .0
-                }
-                false => index.to_string(),
-            };
-            let (_, value) = cursor.value::<IgnoredAny>()?;
-            // Of two fields with the same name, the filter has compared the last.
-            if name == step {
-                child = Some(value);
-            }
-            if cursor.sign()? != b',' {
-                break;
-            }
-        }
-        found = child?;
-    }
-    Some(found)
-}
-
-/// Walks over valid JSON.
-struct Cursor<'a> {
-    text: &'a str,
-    at: usize,
-}
-
-impl Cursor<'_> {
-    fn skip_blanks(&mut self) {
-        self.at = self.text.len() - self.text[self.at..].trim_ascii_start().len();
-    }
-
-    /// Takes a bracket, a colon or a comma.
-    fn sign(&mut self) -> Option<u8> {
-        self.skip_blanks();
-        let sign = *self
-            .text
-            .as_bytes()
-            .get(self.at)
-            .filter(|it| it.is_ascii())?;
-        self.at += 1;
-        Some(sign)
-    }
-
-    fn value<T: DeserializeOwned>(&mut self) -> Option<(T, Range<usize>)> {
-        self.skip_blanks();
-        let mut values = serde_json::Deserializer::from_str(&self.text[self.at..]).into_iter();
-        let (value, start) = (values.next()?.ok()?, self.at);
-        self.at += values.byte_offset();
-        Some((value, start..self.at))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::filter::{Filter, Scratch, Subject};
@@ -150,7 +62,7 @@ mod tests {
         };
         let terms = filter.reasons(&subject, &mut Scratch::default());
         let mut text = value.to_owned();
-        for mark in find(&terms, Part::Value, value).iter().rev() {
+        for mark in find(&terms, Part::Value, None, value).iter().rev() {
             text.insert(mark.end, '»');
             text.insert(mark.start, '«');
         }
@@ -168,6 +80,12 @@ mod tests {
             ("NOT (-a OR z)", "a b", "«a» b"),
             ("key:a OR b \"\"", "a b", "a «b»"),
             ("z", "a b", "a b"),
+            ("üll", r#"["\n M\u00dcller"]"#, r#"["\n M«\u00dcll»er"]"#),
+            (
+                ".a[].b = 2",
+                r#"{"a":[{"b":1},{"b":2.0}]}"#,
+                r#"{"a":[{"b":1},{"b":«2.0»}]}"#,
+            ),
             (".items.1.id > 7", json, &json.replace("7.5 ", "«7.5» ")),
             (
                 ".items.1.a/b:bern",

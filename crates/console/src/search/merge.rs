@@ -4,14 +4,16 @@
 //! the newest records first, the windows move backwards, and each of them is read forwards.
 
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::RangeInclusive;
 
 use client::TopicPartition;
 use serde_json::Value;
 
+use super::Search;
 use super::filter::{Filter, Scratch};
+use super::ranges::Cursor;
 use super::reader::Reader;
 use super::shown::{Limits, Shown};
-use super::{Cursor, Order, Search};
 use crate::problem::Problem;
 
 /// The matches of all partitions that wait for their turn.
@@ -24,6 +26,8 @@ pub(super) struct Merge {
     /// The unfinished lanes, by the rank of their next match, or of the last record that was read.
     queue: BinaryHeap<(i64, usize)>,
     is_forward: bool,
+    /// The timestamps that a match can have.
+    times: RangeInclusive<i64>,
     /// How many matches a lane keeps of one window.
     keep: usize,
     scratch: Scratch,
@@ -55,7 +59,12 @@ pub(super) enum Step {
 }
 
 impl Merge {
-    pub fn new(search: &Search, cursor: &Cursor) -> Merge {
+    pub fn new(
+        search: &Search,
+        cursor: &Cursor,
+        times: RangeInclusive<i64>,
+        is_forward: bool,
+    ) -> Merge {
         let count = cursor
             .values()
             .filter(|(from, until)| from < until)
@@ -72,7 +81,8 @@ impl Merge {
         let mut merge = Merge {
             lanes: lanes.collect(),
             queue: BinaryHeap::new(),
-            is_forward: search.order == Order::Oldest,
+            is_forward,
+            times,
             keep: (WAITING_MAX / count).clamp(1, search.limit),
             scratch: Scratch::default(),
         };
@@ -136,8 +146,9 @@ impl Merge {
             true => lane.from..lane.from + size,
             false => lane.until - size..lane.until,
         };
-        let (mut matches, mut last_rank, bytes_before) = (VecDeque::new(), None, reader.bytes);
-        let partition = lane.at.partition;
+        let (mut matches, mut last_rank, bytes_before) =
+            (VecDeque::<Match>::new(), None, reader.bytes);
+        let (partition, times) = (lane.at.partition, &self.times);
         let is_complete = reader
             .read(&lane.at, window.clone(), &mut |record| {
                 let rank = if is_forward {
@@ -147,6 +158,9 @@ impl Merge {
                 };
                 if is_forward || last_rank.is_none() {
                     last_rank = Some(rank);
+                }
+                if !times.contains(&record.timestamp) {
+                    return true;
                 }
                 let shown = Shown::new(&lane.at.topic, record);
                 if filter.matches(&shown.subject(), scratch) {
@@ -168,6 +182,8 @@ impl Merge {
         if !is_complete {
             return Ok(Step::OutOfTime);
         }
+        let records = matches.iter_mut().map(|it| (it.offset, &mut it.record));
+        reader.add_outcomes(&lane.at, records.collect()).await?;
         // Matches beyond those that are kept are read again later.
         let last_kept = matches.back().filter(|_| matches.len() == keep);
         match is_forward {

@@ -6,24 +6,25 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `filter` | the language of filters |
+//! | `integer` | data that are integers of 8 bytes |
 //! | `marks` | finds the places that made a record match |
 //! | `merge` | puts the records of partitions in the order of their timestamps |
+//! | `ranges` | decides which offsets are read |
 //! | `reader` | reads a range of offsets |
 //! | `shown` | a record as the browser gets it |
 
 pub(super) mod filter;
+pub(super) mod integer;
 mod marks;
 mod merge;
+mod ranges;
 pub(super) mod reader;
 pub(super) mod shown;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use admin::exit::Failure;
-use admin::range::{self, Point};
 use admin::topic::partitions_of;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -32,7 +33,6 @@ use client::{Admin, Isolation, TopicPartition};
 use env::{Either, race};
 use env_tokio::TokioEnv;
 use futures_util::{StreamExt as _, stream};
-use jiff::Timestamp;
 use registry::Registry;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -41,6 +41,7 @@ use tokio::time::sleep;
 
 use self::filter::Filter;
 use self::merge::{Merge, Step};
+use self::ranges::{Bounds, Cursor, Ranges, UNKNOWN, count};
 use self::reader::Reader;
 use super::api::find_topic;
 use super::problem::Problem;
@@ -51,13 +52,8 @@ const RECORDS_MAX: usize = 500;
 const BUDGET: Duration = Duration::from_secs(10);
 const REPORT_PERIOD: Duration = Duration::from_millis(100);
 const TAIL_PERIOD: Duration = Duration::from_millis(250);
-/// What a live tail has not read after this time is skipped.
+/// What a live tail has not read after this time is skipped, if more records have arrived than its limit.
 const TAIL_BUDGET: Duration = Duration::from_secs(1);
-/// A transaction that ends within this time is not reported as open.
-const COMMIT_PATIENCE: Duration = Duration::from_millis(250);
-
-/// The offsets that are left in each partition: the first, and the end.
-type Cursor = BTreeMap<i32, (i64, i64)>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -67,14 +63,17 @@ struct Search {
     #[serde(default)]
     partitions: Vec<i32>,
     order: Order,
-    /// The first record, as in `ottla consume -o`.
+    /// The first and the last record of the range, as in `ottla consume -o`.
     from: Option<String>,
+    to: Option<String>,
     #[serde(default)]
     filter: String,
     /// The default is true.
     read_committed: Option<bool>,
     limit: usize,
     cursor: Option<Cursor>,
+    #[serde(default)]
+    later: Cursor,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -89,10 +88,9 @@ enum Order {
 struct Running {
     search: Search,
     filter: Filter,
+    bounds: Bounds,
     registry: Option<Registry>,
     partitions: Vec<TopicPartition>,
-    /// The offset at which an open transaction ends the search, for each partition that has one.
-    held: BTreeMap<i32, i64>,
     lines: mpsc::Sender<Bytes>,
 }
 
@@ -110,6 +108,7 @@ pub(super) async fn start(
         )));
     }
     let filter = Filter::parse(&search.filter).map_err(Problem::invalid)?;
+    let bounds = Bounds::parse(&search).map_err(Problem::invalid)?;
     let partitions = partitions_of(
         &find_topic(&mut admin, &search.topic).await?,
         &search.partitions,
@@ -118,9 +117,9 @@ pub(super) async fn start(
     let mut running = Running {
         search,
         filter,
+        bounds,
         registry,
         partitions,
-        held: BTreeMap::new(),
         lines: lines.clone(),
     };
     tokio::task::spawn_local(async move {
@@ -141,126 +140,70 @@ pub(super) async fn start(
     Ok((headers, Body::from_stream(body)).into_response())
 }
 
-impl Running {
+impl Search {
     fn isolation(&self) -> Isolation {
-        match self.search.read_committed {
+        match self.read_committed {
             None | Some(true) => Isolation::ReadCommitted,
             Some(false) => Isolation::ReadUncommitted,
         }
     }
+}
 
-    fn reader<'a>(&self, admin: &'a mut Admin<TokioEnv>, budget: Duration) -> Reader<'a> {
-        let has_filter = !self.search.filter.trim().is_empty();
-        let reader = Reader::new(admin, self.isolation()).until(Instant::now() + budget);
-        reader.decoding(self.registry.clone(), has_filter)
-    }
-
+impl Running {
     async fn run(&mut self, admin: &mut Admin<TokioEnv>) -> Result<(), Problem> {
         let deadline = Instant::now() + BUDGET;
         if self.search.order != Order::Live {
-            let (cursor, missing) = self.ranges(admin).await?;
-            return self.page(admin, cursor, &missing).await;
+            return self.page(admin).await;
         }
-        while Instant::now() < deadline {
+        loop {
             self.tail(admin).await?;
             sleep(TAIL_PERIOD).await;
+            if Instant::now() >= deadline {
+                self.send(&json!({ "end": "time" })).await;
+                return Ok(());
+            }
+            let topic = find_topic(admin, &self.search.topic).await?;
+            self.partitions = partitions_of(&topic, &self.search.partitions)?;
         }
-        self.send(&json!({ "end": "time" })).await;
-        Ok(())
     }
 
-    /// The offsets to read, and the partitions that do not answer. Those keep their place in the cursor.
-    async fn ranges(&mut self, admin: &mut Admin<TokioEnv>) -> Result<(Cursor, Vec<i32>), Problem> {
-        let (
-            Search {
-                order,
-                from,
-                cursor,
-                ..
-            },
-            isolation,
-        ) = (&self.search, self.isolation());
-        let range::Found { mut found, errors } =
-            range::ends_of_each(admin, &self.partitions, Isolation::ReadUncommitted).await;
-        if let Some((at, error)) = errors.first_key_value().filter(|_| found.is_empty()) {
-            return Err(Failure::client(&format!("reading {at}"), error).into());
-        }
-        if isolation == Isolation::ReadCommitted {
-            let stable = range::stable(admin, &found, COMMIT_PATIENCE).await?;
-            let held = stable.iter().filter(|(at, it)| found[*at] != **it);
-            self.held = held.map(|(at, it)| (at.partition, it.end)).collect();
-            found = stable;
-        }
-        let mut first = BTreeMap::new();
-        if let (Some(text), None) = (from, cursor) {
-            let point = match (
-                Point::parse(text, Timestamp::now()).map_err(Problem::invalid)?,
-                order,
-            ) {
-                // Backwards, the range ends behind the first record.
-                (Point::Offset(offset), Order::Newest) => Point::Offset(offset.saturating_add(1)),
-                (Point::Time(ms), Order::Newest) => Point::Time(ms.saturating_add(1)),
-                (point, _) => point,
-            };
-            first = range::resolve(admin, &found, point, isolation).await?;
-        }
-        let ranges = found.iter().filter_map(|(at, ends)| {
-            let first = first.get(at).copied();
-            let left = cursor.as_ref().map(|it| it.get(&at.partition).copied());
-            let (from, until) = match (order, left) {
-                (Order::Live, left) => (left.flatten().map_or(ends.end, |it| it.0), ends.end),
-                (_, Some(left)) => left?,
-                (Order::Oldest, None) => (first.unwrap_or(ends.start), ends.end),
-                (Order::Newest, None) => (ends.start, first.unwrap_or(ends.end)),
-            };
-            let from = from.max(ends.start).min(ends.end);
-            Some((at.partition, (from, until.min(ends.end).max(from))))
-        });
-        Ok((
-            ranges.collect(),
-            errors.keys().map(|at| at.partition).collect(),
-        ))
-    }
-
-    /// `cursor` with the old places of the partitions that were not read.
-    fn completed(&self, mut cursor: Cursor, missing: &[i32]) -> Cursor {
-        let old = self.search.cursor.iter().flatten();
-        cursor.extend(old.filter(|(partition, _)| missing.contains(partition)));
-        cursor
-    }
-
-    async fn page(
-        &self,
-        admin: &mut Admin<TokioEnv>,
-        cursor: Cursor,
-        missing: &[i32],
-    ) -> Result<(), Problem> {
+    async fn page(&self, admin: &mut Admin<TokioEnv>) -> Result<(), Problem> {
+        let search = &self.search;
+        let ranges = Ranges::find(admin, search, self.bounds, &self.partitions).await?;
         let mut reader = self.reader(admin, BUDGET);
-        let mut merge = Merge::new(&self.search, &cursor);
+        let mut merge = self.merge(&ranges.cursor, search.order == Order::Oldest);
+        // Most records that come late are close behind their time.
+        let mut later = self.merge(&ranges.later, true);
         let (mut records, mut found, mut reported) = (Vec::new(), 0, Instant::now());
         loop {
-            let end = match merge.step(&mut reader, &self.filter).await? {
+            let step = match merge.step(&mut reader, &self.filter).await? {
+                Step::Done => later.step(&mut reader, &self.filter).await?,
+                step => step,
+            };
+            let end = match step {
                 Step::Found(record) => {
                     records.push(record);
                     found += 1;
-                    (found == self.search.limit).then_some("page")
+                    (found == search.limit).then_some("page")
                 }
                 Step::Read => None,
                 Step::OutOfTime => Some("time"),
                 Step::Done => Some("done"),
             };
             if end.is_some() || reported.elapsed() >= REPORT_PERIOD {
-                let line = json!({
+                let (cursor, later) = (merge.cursor(), later.cursor());
+                let left = count(&cursor) + count(&later);
+                let progress = json!({
                     "records": std::mem::take(&mut records),
-                    "cursor": self.completed(merge.cursor(), missing),
-                    "searched": count(&cursor) - count(&merge.cursor()),
-                    "left": count(&merge.cursor()),
+                    "searched": count(&ranges.cursor) + count(&ranges.later) - left,
+                    "left": left,
+                    "is_range_read": count(&cursor) == 0,
+                    "cursor": ranges.completed(cursor, search.cursor.as_ref()),
+                    "later": ranges.completed(later, Some(&search.later)),
                     "bytes": reader.bytes,
-                    "missing": missing,
-                    "held": self.held,
                     "end": end,
                 });
-                self.send(&line).await;
+                self.report(progress, &ranges).await;
                 reported = Instant::now();
             }
             if end.is_some() {
@@ -271,40 +214,59 @@ impl Running {
 
     /// Sends the newest of the records that have arrived since the last look.
     async fn tail(&mut self, admin: &mut Admin<TokioEnv>) -> Result<(), Problem> {
-        let (cursor, missing) = self.ranges(admin).await?;
-        let mut reader = self.reader(admin, TAIL_BUDGET);
-        let (mut merge, mut records) = (Merge::new(&self.search, &cursor), Vec::new());
-        while records.len() < self.search.limit {
+        let ranges = Ranges::find(admin, &self.search, self.bounds, &self.partitions).await?;
+        let (arrived, limit) = (count(&ranges.cursor), self.search.limit);
+        let budget = if arrived > limit as i64 {
+            TAIL_BUDGET
+        } else {
+            BUDGET
+        };
+        let mut reader = self.reader(admin, budget);
+        let (mut merge, mut records) = (self.merge(&ranges.cursor, false), Vec::new());
+        while records.len() < limit {
             match merge.step(&mut reader, &self.filter).await? {
                 Step::Found(record) => records.push(record),
                 Step::Read => {}
                 Step::OutOfTime | Step::Done => break,
             }
         }
-        let ends = cursor
-            .iter()
-            .map(|(partition, (_, end))| (*partition, (*end, *end)));
-        self.search.cursor = Some(self.completed(ends.collect(), &missing));
+        let ends = (ranges.cursor.iter()).map(|(partition, (_, end))| (*partition, (*end, *end)));
+        let unknown = || ranges.missing.iter().map(|it| (*it, UNKNOWN)).collect();
+        let old = self.search.cursor.take().unwrap_or_else(unknown);
+        self.search.cursor = Some(ranges.completed(ends.collect(), Some(&old)));
         let skipped = count(&merge.cursor());
-        let line = json!({
+        let progress = json!({
             "records": records,
             "cursor": self.search.cursor,
-            "searched": count(&cursor) - skipped,
+            "searched": arrived - skipped,
             "skipped": skipped,
             "bytes": reader.bytes,
-            "missing": missing,
-            "held": self.held,
         });
-        self.send(&line).await;
+        self.report(progress, &ranges).await;
         Ok(())
+    }
+
+    fn reader<'a>(&self, admin: &'a mut Admin<TokioEnv>, budget: Duration) -> Reader<'a> {
+        let has_filter = !self.search.filter.trim().is_empty();
+        let reader = Reader::new(admin, self.search.isolation()).until(Instant::now() + budget);
+        reader.decoding(self.registry.clone(), has_filter)
+    }
+
+    fn merge(&self, cursor: &Cursor, is_forward: bool) -> Merge {
+        Merge::new(&self.search, cursor, self.bounds.times(), is_forward)
+    }
+
+    /// Sends the progress, with all reasons why records may be missing.
+    async fn report(&self, mut line: Value, ranges: &Ranges) {
+        line["missing"] = json!(ranges.missing);
+        line["held"] = json!(ranges.held);
+        line["trimmed"] = json!(ranges.trimmed);
+        line["fields"] = json!(self.filter.fields());
+        self.send(&line).await;
     }
 
     async fn send(&self, line: &Value) {
         // If the browser has gone, the search is cancelled.
         let _ = self.lines.send(format!("{line}\n").into()).await;
     }
-}
-
-fn count(cursor: &Cursor) -> i64 {
-    cursor.values().map(|(from, until)| until - from).sum()
 }

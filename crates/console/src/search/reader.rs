@@ -1,17 +1,20 @@
 //! Reads a range of offsets. It holds one fetch and one decompressed batch at a time, and copies no record.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Instant;
 
 use admin::exit::Failure;
-use admin::schemas::{Decoder, Framed, failure};
+use admin::schemas::{Decoder, Framed, Part, failure};
 use axum::http::StatusCode;
 use client::{Admin, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
-use records::{BatchError, BatchHeader, RecordView, RecordViews};
-use registry::Registry;
+use records::{Batch, BatchError, BatchHeader, RecordView, RecordViews};
+use registry::{Method, Registry, SchemaId};
+use serde_json::Value;
 use types::{ErrorCode, Offset};
 
+use super::integer;
 use crate::problem::{Attempt as _, Problem};
 
 const FETCH_BYTES: Range<i64> = (32 << 10)..(1 << 20);
@@ -23,11 +26,17 @@ const RECORD_BYTES_MIN: i64 = 16;
 /// Binary data can look like any number of schema ids. After so many unknown ones, a reader asks for no more.
 const SCHEMA_MISSES_MAX: usize = 200;
 
+/// Whether a schema can be meant for a part of this topic's records. It is asked only for data of 8 bytes: the integers
+/// from 2^24 on begin with the ids 1, 2 and so on, and the rest of some of them happens to fit that schema.
+type Owners = BTreeMap<(&'static str, SchemaId), bool>;
+
 pub(crate) struct Reader<'a> {
     admin: &'a mut Admin<TokioEnv>,
     isolation: Isolation,
     deadline: Option<Instant>,
+    registry: Option<Registry>,
     decoder: Option<Decoder>,
+    is_own: Owners,
     /// Whether a registry that does not answer is an error. A filter would miss records without their schemas.
     needs_schemas: bool,
     has_lost_registry: bool,
@@ -41,11 +50,25 @@ pub(crate) struct Record<'a> {
     pub view: RecordView<'a>,
     pub batch: &'a BatchHeader,
     pub decoder: Option<&'a Decoder>,
+    is_own: &'a Owners,
 }
 
-/// The key and the value, as far as they name a schema.
-pub(super) fn framed<'a>(view: &RecordView<'a>) -> [Option<Framed<'a>>; 2] {
-    Framed::parts(view.key, view.value, view.headers())
+impl<'a> Record<'a> {
+    /// The key and the value, as far as they name a schema.
+    pub fn framed(&self) -> [Option<Framed<'a>>; 2] {
+        let mut parts = parts(&self.view);
+        for (part, framed, data) in &mut parts {
+            let is_foreign =
+                |it: &Framed<'_>| self.is_own.get(&(part.name(), it.id)) == Some(&false);
+            framed.take_if(|it| data.and_then(integer::read).is_some() && is_foreign(it));
+        }
+        parts.map(|it| it.1)
+    }
+}
+
+fn parts<'a>(view: &RecordView<'a>) -> [(Part, Option<Framed<'a>>, Option<&'a [u8]>); 2] {
+    let [key, value] = Framed::parts(view.key, view.value, view.headers());
+    [(Part::Key, key, view.key), (Part::Value, value, view.value)]
 }
 
 /// Returns whether it wants further records.
@@ -57,7 +80,9 @@ impl<'a> Reader<'a> {
             admin,
             isolation,
             deadline: None,
+            registry: None,
             decoder: None,
+            is_own: Owners::new(),
             needs_schemas: false,
             has_lost_registry: false,
             bytes: 0,
@@ -73,7 +98,8 @@ impl<'a> Reader<'a> {
 
     pub fn decoding(self, registry: Option<Registry>, needs_schemas: bool) -> Reader<'a> {
         Reader {
-            decoder: registry.map(Decoder::new),
+            decoder: registry.clone().map(Decoder::new),
+            registry,
             needs_schemas,
             ..self
         }
@@ -107,8 +133,8 @@ impl<'a> Reader<'a> {
             );
             let peeked = match peeked.await {
                 Err(error) if error.code() == Some(ErrorCode::CORRUPT_MESSAGE) => {
-                    let others = "to see the other records, choose \"From an offset\": \"Newest\" with an offset before \
-                                  the damage, or \"Oldest\" with one after it";
+                    let others = "to see the other records, choose \"Between offsets\", with a range that ends before \
+                                  the damage or starts after it";
                     return Err(Failure::damaged(at, range.start, others).into());
                 }
                 other => other.when(&what)?,
@@ -127,7 +153,7 @@ impl<'a> Reader<'a> {
                     batch.body(DECOMPRESSED_BYTES_MAX).map_err(damaged)?,
                 );
                 decompressed += body.len() as i64;
-                self.fetch_schemas(header, &body, &range).await?;
+                self.fetch_schemas(&at.topic, header, &body, &range).await?;
                 if !self
                     .visit(header, &body, &range, visitor)
                     .map_err(damaged)?
@@ -149,6 +175,43 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
+    /// Notes in each record of a transaction whether that is `committed`, `aborted` or `open`. Records come with their offsets.
+    ///
+    /// Only a fetch of committed records says which transactions were aborted. It ends at the first open one, so the
+    /// transactions behind that count as open, too.
+    pub async fn add_outcomes(
+        &mut self,
+        at: &TopicPartition,
+        mut records: Vec<(i64, &mut Value)>,
+    ) -> Result<(), Problem> {
+        if self.isolation == Isolation::ReadCommitted {
+            return Ok(());
+        }
+        records.retain(|it| !it.1["transaction"].is_null());
+        records.sort_by_key(|it| it.0);
+        let (mut committed, mut known_until) = (Vec::new(), Some(Offset(0)));
+        for (offset, record) in records {
+            let offset = Offset(offset);
+            if known_until.is_some_and(|it| it <= offset) {
+                let (cluster, bytes_max) = (self.admin.cluster(), FETCH_BYTES.start as i32);
+                let deadline = cluster.deadline();
+                let peeked =
+                    cluster.peek(at, offset, Isolation::ReadCommitted, bytes_max, deadline);
+                let peeked = peeked.await.when(&format!("reading {at}"))?;
+                (committed, known_until) = (peeked.batches, peeked.next);
+            }
+            let mut headers = committed.iter().map(Batch::header);
+            let has_it = headers.any(|it| (it.base_offset..=it.last_offset()).contains(&offset));
+            record["transaction"] = match (has_it, known_until) {
+                (true, _) => "committed",
+                (false, Some(_)) => "aborted",
+                (false, None) => "open",
+            }
+            .into();
+        }
+        Ok(())
+    }
+
     fn is_late(&self) -> bool {
         self.deadline.is_some_and(|it| it <= Instant::now())
     }
@@ -156,11 +219,12 @@ impl<'a> Reader<'a> {
     /// It leaves a damaged record to [`Reader::visit`].
     async fn fetch_schemas(
         &mut self,
+        topic: &str,
         header: &BatchHeader,
         body: &[u8],
         range: &Range<i64>,
     ) -> Result<(), Problem> {
-        let Some(decoder) = &mut self.decoder else {
+        let (Some(decoder), Some(registry)) = (&mut self.decoder, &self.registry) else {
             return Ok(());
         };
         let Ok(views) = RecordViews::new(body, header.records_count) else {
@@ -168,16 +232,29 @@ impl<'a> Reader<'a> {
         };
         let views = views.map_while(Result::ok);
         let wanted = views.filter(|it| range.contains(&header.offset_of(it.offset_delta).0));
-        for part in wanted.flat_map(|it| framed(&it)).flatten() {
+        for (part, framed, data) in wanted.flat_map(|it| parts(&it)) {
+            let Some(Framed { id, .. }) = framed else {
+                continue;
+            };
             if self.has_lost_registry || decoder.misses() >= SCHEMA_MISSES_MAX {
                 break;
             }
-            match decoder.fetch(part.id).await {
+            // Keys that are integers must leave room for the schemas of their values.
+            let is_integer = data.and_then(integer::read).is_some();
+            if is_integer && decoder.misses() >= SCHEMA_MISSES_MAX / 2 {
+                continue;
+            }
+            match decoder.fetch(id).await {
                 Ok(()) => {}
                 Err(error) if self.needs_schemas => {
-                    return Err(failure(&format!("fetching schema {}", part.id), &error).into());
+                    return Err(failure(&format!("fetching schema {id}"), &error).into());
                 }
                 Err(_) => self.has_lost_registry = true,
+            }
+            let key = (part.name(), id);
+            if is_integer && !self.is_own.contains_key(&key) && decoder.format(id).is_some() {
+                self.is_own
+                    .insert(key, may_own(registry, topic, part, id).await);
             }
         }
         Ok(())
@@ -208,10 +285,28 @@ impl<'a> Reader<'a> {
                 view,
                 batch: header,
                 decoder: self.decoder.as_ref(),
+                is_own: &self.is_own,
             }) {
                 return Ok(false);
             }
         }
         Ok(true)
     }
+}
+
+/// False if the subjects of a schema show that it is meant for something else.
+async fn may_own(registry: &Registry, topic: &str, part: Part, id: SchemaId) -> bool {
+    let SchemaId::Id(id) = id else {
+        return true;
+    };
+    let subjects =
+        registry.call::<Vec<String>>(Method::Get, format!("/schemas/ids/{id}/subjects"), None);
+    let subjects = subjects.await.unwrap_or_default();
+    // Keys of 3 bytes are common, also in copies of their topic. Values of 3 bytes are not.
+    let is_foreign = |subject: &String| match (subject.rsplit_once('-'), part) {
+        (Some((_, "value")), Part::Key) | (Some((_, "key")), Part::Value) => true,
+        (Some((owner, "value")), Part::Value) => owner != topic,
+        _ => false,
+    };
+    subjects.is_empty() || !subjects.iter().all(is_foreign)
 }

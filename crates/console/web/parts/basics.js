@@ -108,15 +108,15 @@ export function useForm(initial) {
   return [form, bind, set];
 }
 
-/** Edits a list of `{key, value}`. */
-export function Pairs({ legend, thing, of, set, examples = ["Key", "Value"] }) {
+/** Edits a list of `{key, value}`. `beside(at)` gives further controls for a row. */
+export function Pairs({ legend, thing, of, set, beside, examples = ["Key", "Value"] }) {
   const input = (at, part, placeholder) => html`<input class="mono" aria-label="${capital(part)} of ${thing} ${at + 1}"
     placeholder=${placeholder} required=${part === "key"} value=${of[at][part]}
     onInput=${(event) => set(of.with(at, { ...of[at], [part]: event.target.value }))} />`;
   return html`<fieldset class="field">
     <legend>${legend}</legend>
     ${of.map((_, at) => html`<div class="entry">
-      ${input(at, "key", examples[0])}${input(at, "value", examples[1])}
+      ${input(at, "key", examples[0])}${input(at, "value", examples[1])}${beside?.(at)}
       <button type="button" class="plain square" aria-label="Remove ${thing} ${at + 1}" onClick=${() => set(of.toSpliced(at, 1))}>
         <${Icon} name="close" />
       </button>
@@ -138,5 +138,7 @@ export function Toasts() {
       removeEventListener("toast", listen);
     };
   }, [shown]);
-  return html`<div role="status">${shown && html`<div class="toast">${shown.text}</div>`}</div>`;
+  // Only a popover can lie above an open dialog.
+  const raise = (element) => element?.isConnected && element.showPopover();
+  return html`<div role="status">${shown && html`<div key=${shown} ref=${raise} class="toast" popover="manual">${shown.text}</div>`}</div>`;
 }

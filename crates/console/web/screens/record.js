@@ -1,43 +1,57 @@
 // One record: its key, value and headers as JSON, text or bytes.
 
 import { useQuery } from "../api.js";
-import { bytes, number, time } from "../format.js";
-import { Choice, Facts, html, Loaded } from "../parts/basics.js";
+import { bytes, number } from "../format.js";
+import { Choice, Facts, html, Loaded, Notice } from "../parts/basics.js";
 import { Dialog, Opens } from "../parts/dialog.js";
 import { Icon } from "../parts/icons.js";
+import { bytesOf } from "../records/formats.js";
 import { useMemo, useState } from "../vendor/hooks.js";
+import { BROWSER_ZONE, timeIn } from "../zone.js";
 import { Produce } from "./produce.js";
 
 /** Colours and hex dumps make many elements of each byte. */
 const DECORATED_MAX = 64 * 1024;
 const TOKENS = /"(?:[^"\\]|\\.)*(?:"(?:\s*:)?|$)|-?\d[\d.eE+-]*|true|false|null|\{\s*\}|\[\s*\]|[^]/g;
 
-const raw = (field) => (field.text != null ? new TextEncoder().encode(field.text) : Uint8Array.from(atob(field.base64), (it) => it.charCodeAt(0)));
+const OUTCOMES = {
+  committed: "in a committed transaction",
+  aborted: "in an aborted transaction",
+  open: "in a transaction that is open, or behind an open one",
+};
+
 const hex = (data) => Array.from(data, (it) => it.toString(16).padStart(2, "0")).join(" ");
 
 /**
  * Returns a function that highlights the pieces of a text. It must get all pieces, in their order.
  * @param {[number, number][]} marks The starts and ends of the matches, in ascending order.
+ * @param {(text: string) => string} show Changes the text between the edges of marks.
  * @returns {(piece: string) => unknown[]}
  */
-function marker(marks = []) {
+function marker(marks = [], show = String) {
   let [start, next] = [0, 0];
   return (piece) => {
     const [parts, end] = [/** @type {unknown[]} */ ([]), start + piece.length];
     let done = 0;
     while (next < marks.length && marks[next][0] < end) {
       const [from, until] = [Math.max(marks[next][0] - start, 0), marks[next][1] - start];
-      parts.push(piece.slice(done, from), html`<mark>${piece.slice(from, until)}</mark>`);
+      parts.push(show(piece.slice(done, from)), html`<mark>${show(piece.slice(from, until))}</mark>`);
       done = until;
       if (until > piece.length) break;
       next += 1;
     }
     start = end;
-    return [...parts, piece.slice(done)];
+    return [...parts, show(piece.slice(done))];
   };
 }
 
-const marked = ({ text, marks }) => marker(marks)(text);
+const marked = ({ text, marks }, show) => marker(marks, show)(text);
+
+/** Writes `\u00fc` as `ü`. What would be invisible, or would change the JSON, stays an escape. */
+const readable = (json) => json.replace(/\\\\|(?:\\u[\da-fA-F]{4})+/g, (escapes) => {
+  const text = JSON.parse(`"${escapes}"`);
+  return /[\p{C}\p{Z}"\\]/u.test(text) ? escapes : text;
+});
 
 function coloured(token, shown) {
   const kind = token[0] === '"' ? (token.endsWith(":") ? "key" : "string") : /^-?\d/.test(token) ? "number" : /^\w{4}/.test(token) && "word";
@@ -47,18 +61,20 @@ function coloured(token, shown) {
 /** One line for a table. */
 export function preview(field) {
   if (!field?.size) return html`<span class="quiet">${field ? "empty" : "null"}</span>`;
-  if (field.text == null) return html`<span class="quiet">${hex(raw(field).slice(0, 80))}</span>`;
-  if (field.excerpt) return ["…", marked(field.excerpt)];
-  if (!/^\s*(\{\s*"|\[\s*[{"\d])/.test(field.text)) return marked(field);
-  const mark = marker(field.marks);
+  if (field.is_integer) return html`<span class="json-number">${marked(field)}</span> <span class="quiet" title="An integer of 8 bytes">int64</span>`;
+  if (field.text == null || (field.text[0] === "\0" && !field.marks)) return html`<span class="quiet">${hex(bytesOf(field).slice(0, 80))}</span>`;
+  const seemsJson = /^\s*(\{\s*"|\[\s*[{"\d])/.test(field.text);
+  if (field.excerpt) return ["…", marked(field.excerpt, seemsJson ? readable : String)];
+  if (!seemsJson) return marked(field);
+  const mark = marker(field.marks, readable);
   return field.text.slice(0, 240).match(TOKENS).map((token) => coloured(token, mark(token)));
 }
 
-const inFull = (field) => (field?.text ? marked(field) : preview(field));
+const inFull = (field) => (field?.text && !field.is_integer ? marked(field) : preview(field));
 
 /** Works on the text, because parsing would round large numbers. */
 function indented({ text, marks }) {
-  const mark = marker(marks);
+  const mark = marker(marks, readable);
   let depth = 0;
   const line = (step) => `\n${"  ".repeat(Math.min(40, (depth += step)))}`;
   return text.match(TOKENS).map((token) => {
@@ -91,10 +107,10 @@ function isJson(text) {
 
 /** In an internal topic or with a `schema`, `field` is decoded, and the hex view shows the `stored` bytes. */
 function Part({ title, field, stored, schema }) {
-  const views = [isJson(field?.text) && ["json", "JSON"], field?.text != null && ["text", "Text"], ["hex", "Hex"]].filter(Boolean);
+  const views = [isJson(field?.text) && ["json", "JSON"], field?.text != null && ["text", field.is_integer ? "Integer" : "Text"], ["hex", "Hex"]].filter(Boolean);
   const [view, setView] = useState(views[0][0]);
   const [isCopied, setCopied] = useState(false);
-  const shown = useMemo(() => field && (view === "json" ? indented(field) : view === "text" ? marked(field) : dump(raw(stored))), [field, view]);
+  const shown = useMemo(() => field && (view === "json" ? indented(field) : view === "text" ? marked(field) : dump(bytesOf(stored))), [field, view]);
   if (!field?.size) return html`<section class="field"><h3>${title}</h3><pre class="quiet">${field ? "empty" : "null"}</pre></section>`;
   const copy = () => navigator.clipboard.writeText(field.text ?? field.base64).then(() => setCopied(true));
   const isCut = field.is_cut || (view === "hex" && stored.size > DECORATED_MAX);
@@ -126,10 +142,11 @@ export function Record({ topic, place, filter, close }) {
   const query = useQuery("record", { topic: topic.topic, partition, offset, filter }, { every: 0, event: "never" });
   return html`<${Dialog} kind="drawer" title="Offset ${offset} of partition ${partition}" close=${close}>
     <div class="stack"><${Loaded} query=${query}>${(record) => html`
+      ${record.transaction === "aborted" && html`<${Notice} tone="bad" title="Its transaction was aborted"><p>Readers of committed records never get this record.</p><//>`}
       <${Facts} of=${[
         ["Topic", topic.topic],
-        ["Time", time(record.timestamp)],
-        ["Producer", record.producer == null ? "Not idempotent" : `${record.producer}${record.transactional ? ", in a transaction" : ""}`],
+        ["Time", [...new Set([BROWSER_ZONE, "UTC"])].map((zone) => html`<div>${timeIn(record.timestamp, zone)} <span class="quiet">${zone}</span></div>`)],
+        ["Producer", record.producer == null ? "Not idempotent" : `${record.producer}${record.transaction ? `, ${OUTCOMES[record.transaction]}` : ""}`],
       ]} />
       <${Part} title="Key" ...${partOf(record, "key")} />
       <${Part} title="Value" ...${partOf(record, "value")} />
@@ -137,13 +154,14 @@ export function Record({ topic, place, filter, close }) {
         <h3>Headers <span class="quiet">· ${number(record.header_count)}</span></h3>
         <div class="mono"><${Facts} of=${record.headers.map((it) => [inFull(it.key), inFull(it.value)])} /></div>
       </section>`}
-      ${!record.decoded && isEditable(record) && html`<div><${Opens} dialog=${Produce} of=${{ topic, record }} icon="edit">Edit and produce again<//></div>`}`}<//></div>
+      ${isEditable(record) && html`<div><${Opens} dialog=${Produce} of=${{ topic, record }} icon="edit">Edit and produce again<//></div>`}`}<//></div>
   <//>`;
 }
 
 /** Whether the form can hold the record without changing it. */
-function isEditable({ key, value, headers, header_count }) {
-  const isLine = (it) => it?.text != null && !it.is_cut && !/[\r\n]/.test(it.text);
-  return (!key || (isLine(key) && key.size > 0)) && !value?.is_cut && !value?.text?.includes("\r")
-    && headers.length === header_count && headers.every((it) => isLine(it.key) && isLine(it.value));
+function isEditable({ key, value, decoded, schemas, headers, header_count }) {
+  const fields = [key, value, decoded?.key, decoded?.value, ...headers.flatMap((it) => [it.key, it.value])];
+  const isName = (it) => it.size > 0 && it.base64 == null && !/[\r\n]/.test(it.text);
+  const isInternal = decoded && !schemas;
+  return !isInternal && !fields.some((it) => it?.is_cut) && headers.length === header_count && headers.every((it) => isName(it.key));
 }

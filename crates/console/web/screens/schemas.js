@@ -3,6 +3,7 @@
 import { useQuery } from "../api.js";
 import { Badge, Card, Empty, Field, Figures, Heading, html, Loaded } from "../parts/basics.js";
 import { numbers, Table } from "../parts/table.js";
+import { SCHEMA_FORMATS } from "../records/formats.js";
 import { go, link } from "../router.js";
 
 /**
@@ -11,14 +12,12 @@ import { go, link } from "../router.js";
  */
 
 /** @type {Record<string, string>} */
-const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
-/** @type {Record<string, string>} */
 const TAGS = { "+": "ins", "-": "del" };
 
 /** @type {import("../parts/table.js").Column<Row>[]} */
 const COLUMNS = [
   { title: "Subject", kind: "name clipped", value: (it) => it.subject },
-  { title: "Format", value: (it) => FORMATS[it.format] },
+  { title: "Format", value: (it) => SCHEMA_FORMATS[it.format] },
   numbers("Latest version", (it) => it.version),
   numbers("Id", (it) => it.id, String),
 ];
@@ -39,7 +38,7 @@ export function Subject({ name, query: { version, against } }) {
   const choose = (key) => (event) => go(["schemas", name], { version, against, [key]: event.target.value });
   /** @param {Shown} subject */
   const options = (subject) => subject.versions.map((it) => html`<option value=${it}>Version ${it}</option>`);
-  return html`<${Heading} title=${name} parent="Schemas" badge=${query.data && html`<${Badge}>${FORMATS[query.data.format]}<//>`} />
+  return html`<${Heading} title=${name} parent="Schemas" badge=${query.data && html`<${Badge}>${SCHEMA_FORMATS[query.data.format]}<//>`} />
     <${Loaded} query=${query}>${(/** @type {Shown} */ subject) => html`
       <${Figures} of=${[["Version", subject.version], ["Id", subject.id], ["Versions", subject.versions.length], ["Compatibility", subject.level ?? "–"]]} />
       <${Card}>
