@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Installs Playwright and Chromium, and tests the console with them. README.md describes the tests.
 
-  console.py [screens] [rights] [schemas] [connectors] [links] [scale]
+  console.py [screens] [rights] [search] [produce] [schemas] [connectors] [links] [scale]
 """
 
 import os
@@ -11,8 +11,9 @@ import sys
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "clients"))
-from run import Missing, cached, program, python, run  # noqa: E402
+sys.path[:0] = [str(HERE.parent / name) for name in ("clients", "schemas")]
+from run import Missing, cached, program, run  # noqa: E402
+from schemas import python  # noqa: E402
 from support.broker import WORK, Results, binary  # noqa: E402
 
 SOURCES = [HERE / "package.json", HERE / "package-lock.json"]

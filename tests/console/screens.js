@@ -111,15 +111,18 @@ export async function screens(site) {
       await showsOrders(range(ORDERS - 1, 100, -1));
       await site.click("Oldest");
       await showsOrders(range(0, 50));
-      await site.fill({ "Start at": "time" });
-      await site.fill({ Time: new Date(OPENED_MS + 601_000).toISOString().slice(0, 19) });
+      const time = new Date(OPENED_MS + 601_000).toISOString().slice(0, 19);
+      await site.fill({ Range: "times" });
+      await site.fill({ From: time });
       await showsOrders(range(601, 50));
       await site.click("Newest");
+      await showsOrders(range(ORDERS - 1, 50, -1));
+      await site.fill({ From: "", To: time });
       await showsOrders(range(601, 50, -1));
       await site.fill({ Partition: "1" });
       await showsOrders(range(601, 50, -3));
-      await site.fill({ "Start at": "offset" });
-      await site.fill({ Offset: "9" });
+      await site.fill({ Range: "offsets" });
+      await site.fill({ To: "9" });
       await page.keyboard.press("Tab");
       await showsOrders(range(28, 10, -3));
     },
@@ -232,7 +235,7 @@ export async function screens(site) {
       await site.shows("Records", [4], ["first"]);
       await site.click("Produce");
       await site.click("Add a header");
-      await site.fill({ Key: "k", Value: '{"ü": 1', Format: "json", Partition: "2", "Key of header 1": "by", "Value of header 1": "hand" });
+      await site.fill({ Key: "k", Value: '{"ü": 1', "Value format": "json", Partition: "2", "Key of header 1": "by", "Value of header 1": "hand" });
       await site.click("Produce");
       await site.sees("The value is not JSON");
       await site.fill({ Value: '{"ü": 1}' });
@@ -376,7 +379,7 @@ export async function screens(site) {
       await site.visit("topics/ledger");
       await site.shows("Records", [4], ["done"]);
       await site.click("Only committed", "checkbox");
-      await site.table("Records", (rows) => assert.deepEqual(rows.map((it) => it[4]).sort(), ["done", "stray", "undone"]));
+      await site.table("Records", (rows) => assert.deepEqual(rows.map((it) => it[4]).sort(), ["Abortedstray", "Abortedundone", "done"]));
     },
 
     async "a setting that deletes records asks first"() {

@@ -88,10 +88,10 @@ export class Site {
   log = () => readFileSync(`${this.folder}/log`, "utf8");
 
   /** Opens the console in a browser that knows nothing yet. */
-  async open(origin) {
+  async open(origin, options = {}) {
     this.browser ??= await chromium.launch({ executablePath: CHROMIUM, args: ["--no-proxy-server", "--host-resolver-rules=MAP *.test 127.0.0.1"] });
     await this.page?.context().close();
-    const context = await this.browser.newContext({ viewport: DESKTOP, ignoreHTTPSErrors: true, timezoneId: "UTC", reducedMotion: "reduce" });
+    const context = await this.browser.newContext({ viewport: DESKTOP, ignoreHTTPSErrors: true, timezoneId: "UTC", reducedMotion: "reduce", ...options });
     const page = (this.page = await context.newPage());
     page.setDefaultTimeout(LIMIT_MS);
     page.on("pageerror", (error) => this.complaints.push(error.stack));

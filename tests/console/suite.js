@@ -4,13 +4,15 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { connectors } from "./connectors.js";
 import { links } from "./links.js";
+import { produce } from "./produce.js";
 import { rights } from "./rights.js";
 import { scale } from "./scale.js";
 import { schemas } from "./schemas.js";
 import { screens } from "./screens.js";
+import { search } from "./search.js";
 import { MODULES, Site, WORK } from "./site.js";
 
-const PARTS = { screens, rights, schemas, connectors, links, scale };
+const PARTS = { screens, rights, search, produce, schemas, connectors, links, scale };
 const counts = { ok: 0, FAILED: 0 };
 
 function say(word, name, detail) {
