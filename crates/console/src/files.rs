@@ -18,6 +18,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "screens/overview.js" "screens/produce.js" "screens/queue.js" "screens/record.js" "screens/records.js"
     "screens/schemas.js" "screens/timeline.js" "screens/topic.js" "screens/topics.js" "screens/transactions.js"
     "screens/letters.js" "screens/members.js" "screens/reset.js" "screens/trim.js"
+    "records/formats.js" "records/range.js" "records/search.js" "zone.js"
     "vendor/hooks.js" "vendor/htm.js" "vendor/preact.js"
 };
 

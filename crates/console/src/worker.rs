@@ -216,7 +216,6 @@ impl Worker {
             user,
             schemas,
             input,
-            body: &job.body,
         };
         let result = api::answer(name, is_post, call).await;
         if !matches!(&result, Err(it) if it.status == StatusCode::SERVICE_UNAVAILABLE) {

@@ -9,6 +9,7 @@ mod groups;
 mod letters;
 mod names;
 mod plan;
+mod produce;
 mod records;
 mod schemas;
 mod settings;
@@ -45,8 +46,6 @@ pub(super) struct Call<'a> {
     pub user: User,
     pub schemas: Option<Schemas>,
     pub input: Value,
-    /// The text of `input`, in which numbers have all their digits.
-    pub body: &'a [u8],
 }
 
 pub(super) async fn answer(name: &str, is_post: bool, call: Call<'_>) -> Answer {
@@ -72,6 +71,7 @@ async fn read(name: &str, call: Call<'_>) -> Answer {
         "topic/trim/plan" => topics::plan_trim(call).await,
         "topic/redrive/plan" => letters::plan_redrive(call).await,
         "record" => records::show(call).await,
+        "produce/conventions" => produce::conventions(call).await,
         "subjects" => schemas::list(call).await,
         "subject" => schemas::show(call).await,
         "connectors" => connectors::list(call).await,
@@ -102,7 +102,7 @@ async fn change(name: &str, call: Call<'_>) -> Answer {
         "topic/delete" => topics::delete(call).await,
         "topic/trim" => topics::trim(call).await,
         "topic/redrive" => letters::redrive(call).await,
-        "produce" => records::produce(call).await,
+        "produce" => produce::write(call).await,
         "connectors/change" => connectors::change(call).await,
         "group/seek" => groups::seek(call).await,
         "group/release" => groups::release(call).await,
