@@ -204,6 +204,7 @@ export async function actions(site) {
         ["partitions", "Delete records", { Records: "all" }, "Delete records"],
         ["partitions", "Add partitions", {}, "Add"],
         ["settings", "Change retention.ms", { Value: "30d" }, "Save"],
+        ["records", "Produce", { Value: "late" }, "Produce"],
       ]) {
         await produce("drafts", 1);
         await site.visit(`topics/drafts/${tab}`);

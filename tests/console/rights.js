@@ -175,8 +175,9 @@ export async function rights(site) {
         ...aim, key: "producer_byte_rate", value: "1", partitions: 2, producer: 0, open_from: 0, password: "mine", is_new: false, operations: "all", deny: false, host: "*", user: "alice",
         rows: [], offsets: [0, 0], deliveries: 1,
       };
+      const [orders] = await site.ottla("topic describe orders");
       for (const name of changes) {
-        const { status, text } = await api(name, alice, name === "produce" ? { topic: "orders" } : { ...body, ...particular[name] });
+        const { status, text } = await api(name, alice, name === "produce" ? { topic: "orders", topic_id: orders.id } : { ...body, ...particular[name] });
         assert.ok(status === 403 || (status === 404 && name === "transactions/abort-hanging"), `${name}: ${status} ${text}`);
         if (status === 403) assert.match(text, /needs the permission/, name);
       }

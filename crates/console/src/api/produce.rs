@@ -5,7 +5,7 @@ use admin::formats::from_base64;
 use admin::range;
 use admin::schemas::subjects::SubjectVersion;
 use admin::schemas::{Encoding, Part, failure};
-use admin::topic::partitions_of;
+use admin::topic::{find_again, partitions_of};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use client::{Admin, Isolation, Partitioner, Producer, ProducerOptions, ProducerRecord, Topic};
@@ -30,6 +30,8 @@ const SAMPLE_RECORDS: i64 = 8;
 #[serde(deny_unknown_fields)]
 struct Draft {
     topic: String,
+    /// The id that the screen has shown.
+    topic_id: String,
     partition: Option<i32>,
     /// Places a record that names no partition.
     #[serde(default)]
@@ -77,7 +79,8 @@ struct Sample {
 
 pub(super) async fn write(call: Call<'_>) -> Answer {
     let draft = Draft::deserialize(&call.input).map_err(Problem::invalid)?;
-    let topic = super::find_topic(call.admin, &draft.topic).await?;
+    let id = draft.topic_id.parse().map_err(Problem::invalid)?;
+    let topic = find_again(call.admin, &draft.topic, id).await?;
     partitions_of(&topic, draft.partition.as_slice())?;
     let record = draft.record(call.schemas.as_ref().map(|it| &it.registry));
     let record = record.await?;

@@ -30,6 +30,7 @@ export function Produce({ topic, record, close }) {
   const { send, leave, isWarned } = useWrite(close);
   const submit = () => send({
     topic: topic.topic,
+    topic_id: topic.id,
     ...(place in HASHES ? { partitioner: place } : { partition: Number(place) }),
     key: data("key"),
     value: data("value"),
