@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Admin, Topics};
+use client::{Admin, Repeat, Topics};
 use env_tokio::TokioEnv;
+use metadata::features::LINKS_VERSION;
 use metadata::links::{
     ItemKind, ItemState, ListedLink, ListedTopic, Lockout, Phase, Progress, listing,
 };
-use protocol::Str;
 use protocol::ottla_describe_links_response::{LinkReport, PartitionReport};
+use protocol::{ApiVersionsRequest, ApiVersionsResponse, Str};
 use types::{ErrorCode, Uuid};
 
 use crate::exit::{Exit, Failure};
@@ -311,14 +312,25 @@ impl Survey {
 
 /// All links. A cluster that has never had one is not asked for them.
 pub async fn statuses(admin: &mut Admin<TokioEnv>) -> Result<Vec<LinkStatus>, Failure> {
-    match admin
-        .has_had_links()
-        .await
-        .map_err(|it| Failure::client("describing links", &it))?
-    {
-        Some(true) => Ok(Survey::take(admin).await?.statuses()),
-        _ => Ok(Vec::new()),
+    let has_had_links = has_had_links(admin).await;
+    match has_had_links.map_err(|it| Failure::client("describing links", &it))? {
+        true => Ok(Survey::take(admin).await?.statuses()),
+        false => Ok(Vec::new()),
     }
+}
+
+/// It needs no permission. It asks anew, because a connection knows only the features from the time when it was opened.
+pub async fn has_had_links(admin: &mut Admin<TokioEnv>) -> client::Result<bool> {
+    let build = |_| ApiVersionsRequest {
+        client_software_name: Str::from_static("ottla"),
+        client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
+        ..ApiVersionsRequest::default()
+    };
+    let check = |it: &ApiVersionsResponse| client::Error::check(it.error_code, None);
+    let deadline = admin.cluster().deadline();
+    let call = (admin.cluster()).call_any(Repeat::Always, deadline, build, check);
+    let mut features = call.await?.finalized_features.into_iter();
+    Ok(features.any(|it| it.name == LINKS_VERSION && it.max_version_level > 0))
 }
 
 impl LinkStatus {

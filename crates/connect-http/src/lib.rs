@@ -1,4 +1,4 @@
-//! Reads the status of connectors from the REST API of their workers, for the console and `ottla doctor`.
+//! Reads the status of connectors from the REST API of their workers, for the console and the health of a cluster.
 //!
 //! It can also restart, pause and resume a connector, and never asks for a configuration. It needs a tokio runtime.
 

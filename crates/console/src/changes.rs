@@ -4,13 +4,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_tokio::Monitor;
+use env::{Either, race};
 use metadata::{Delta, Image, PartitionRegistration};
 use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::sleep;
 use types::{BrokerId, TopicPartition, Uuid};
 
 const CHANGES_MAX: usize = 10_000;
+const CONTROLLER_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Changes(Mutex<Seen>);
@@ -39,7 +43,8 @@ pub(super) enum Change {
     Controller {
         before: Option<BrokerId>,
         after: Option<BrokerId>,
-        epoch: i32,
+        /// `None` until the node has applied a record of a new epoch.
+        epoch: Option<i32>,
     },
 }
 
@@ -54,7 +59,7 @@ impl Changes {
         loop {
             let image = images.borrow_and_update().clone();
             let now_ms = jiff::Timestamp::now().as_millisecond();
-            let mut controller = monitor.controller();
+            let controller = monitor.controller();
             match last
                 .take()
                 .filter(|(before, _)| has_begun(before, &*monitor))
@@ -62,24 +67,19 @@ impl Changes {
                 None => self.read().await.since_ms = now_ms,
                 Some((before, old)) => {
                     let mut seen = self.read().await;
-                    let epoch = image.position().1;
-                    if epoch == before.position().1 {
-                        controller = old.or(controller);
-                    } else {
-                        seen.add(
-                            now_ms,
-                            Change::Controller {
-                                before: old,
-                                after: controller,
-                                epoch: epoch.0,
-                            },
-                        );
+                    let epoch =
+                        Some(image.position().1.0).filter(|it| *it != before.position().1.0);
+                    if controller != old || epoch.is_some() {
+                        seen.note_controller(now_ms, old, controller, epoch);
                     }
-                    seen.compare(now_ms, &before, &image);
+                    if !Arc::ptr_eq(&before, &image) {
+                        seen.compare(now_ms, &before, &image);
+                    }
                 }
             }
             last = Some((image, controller));
-            if images.changed().await.is_err() {
+            // No image tells that the controller is lost.
+            if let Either::First(Err(_)) = race(images.changed(), sleep(CONTROLLER_PERIOD)).await {
                 return;
             }
         }
@@ -102,6 +102,37 @@ pub(super) fn node_state(image: &Image, id: BrokerId) -> &'static str {
 }
 
 impl Seen {
+    /// The node hears of an election before it applies the first record of the new epoch. Both are one change.
+    fn note_controller(
+        &mut self,
+        now_ms: i64,
+        before: Option<BrokerId>,
+        after: Option<BrokerId>,
+        epoch: Option<i32>,
+    ) {
+        let mut changes = self.changes.iter_mut().rev();
+        let last = changes.find(|it| matches!(it.1, Change::Controller { .. }));
+        match last {
+            Some((
+                _,
+                Change::Controller {
+                    epoch: unknown @ None,
+                    ..
+                },
+            )) if before == after => {
+                *unknown = epoch;
+            }
+            _ => self.add(
+                now_ms,
+                Change::Controller {
+                    before,
+                    after,
+                    epoch,
+                },
+            ),
+        }
+    }
+
     fn compare(&mut self, now_ms: i64, old: &Image, new: &Image) {
         let gone = old.brokers().filter(|it| new.broker(it.id).is_none());
         for id in new.brokers().chain(gone).map(|it| it.id) {

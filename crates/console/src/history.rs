@@ -41,6 +41,8 @@ pub(super) struct Recorded {
     /// The same of the last survey. They are complete even if there are too many for a series each.
     pub last_rates: BTreeMap<Uuid, f64>,
     pub last_lags: BTreeMap<(Str, Uuid), Option<i64>>,
+    /// False if a leader has not answered. Its topics then have no rate, and the total has no point.
+    pub has_all_rates: bool,
     /// By group and topic: the number of partitions with a committed offset.
     pub last_committed: BTreeMap<(Str, Uuid), usize>,
     /// The times of all surveys, each with the sum of the rates of topics that are not internal.
@@ -99,8 +101,21 @@ impl Recorded {
             }
             let is_of_users =
                 |id: &Uuid| image.topic_by_id(*id).is_some_and(|it| !it.is_internal());
-            let of_users = self.last_rates.iter().filter(|(id, _)| is_of_users(id));
-            self.total.add(now_ms, of_users.map(|(_, rate)| rate).sum());
+            // A partition without a leader takes no records, so its rate is known.
+            let unknown = image.topics().filter(|topic| {
+                let mut partitions = topic.partitions.iter();
+                partitions
+                    .any(|(index, it)| it.has_leader() && !ends.contains_key(&topic.id_of(*index)))
+            });
+            self.has_all_rates = true;
+            for topic in unknown {
+                self.last_rates.remove(&topic.id);
+                self.has_all_rates &= topic.is_internal();
+            }
+            if self.has_all_rates {
+                let of_users = self.last_rates.iter().filter(|(id, _)| is_of_users(id));
+                self.total.add(now_ms, of_users.map(|(_, rate)| rate).sum());
+            }
         }
         self.last = Some((Instant::now(), image.clone(), ends));
         let is_current = |topic: Uuid, series: &Series| {

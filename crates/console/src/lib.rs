@@ -15,7 +15,7 @@
 //! | `api` | one file for each screen |
 //! | `search` | reads and filters records |
 //! | `schemas` | the schema registry, with the rights of a user |
-//! | `overview` | the state of the cluster, also for `/healthz/cluster` |
+//! | `overview` | what the node knows for the health of the cluster, also for `/healthz/cluster` |
 //! | `history`, `changes` | what the node remembers for the charts and the timeline |
 
 #![allow(

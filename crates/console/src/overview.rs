@@ -1,29 +1,23 @@
-//! The cluster as this node sees it, judged by the code of `ottla cluster health` and `ottla cluster nodes`.
+//! The facts about the cluster that this node knows without asking the other brokers. `admin` judges them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::cluster::disks::add_reports;
-use admin::cluster::health::{self, Health};
+use admin::cluster::health::{Facts, Health, Report, Reports};
 use admin::cluster::nodes::{self, NodeRow};
 use broker_tokio::Monitor;
 use client::admin::{ClusterDescription, Quorum};
 use client::{Node, Partition, Topic};
-use metadata::findings::DiskReport;
 use metadata::{BrokerRegistration, Image, PartitionRegistration, TopicImage};
 use types::ErrorCode;
 
 pub struct Overview {
     pub image: Arc<Image>,
+    /// It has the report of only this node.
     pub health: Health,
     /// `None` if no active controller answers.
     pub quorum: Option<Quorum>,
-    cluster: ClusterDescription,
-    /// The damaged replicas of this node. It does not know those of the others.
-    damaged: Vec<(i32, String)>,
-    /// The log directories of this node that have kept committed records.
-    kept: Vec<(i32, String)>,
-    /// The same for its disks.
-    disks: (i32, DiskReport),
+    report: Report,
 }
 
 impl Overview {
@@ -36,51 +30,34 @@ impl Overview {
             observers: it.observers,
             listener: monitor.config().controller_listener().to_owned().into(),
         });
-        let damaged = damaged(&*monitor).await;
-        let me = monitor.config().node_id.0;
-        let damaged = Vec::from_iter(damaged.into_iter().map(|it| (me, it)));
-        let dirs = monitor
-            .dirs()
-            .await
-            .into_iter()
-            .filter(|it| it.has_kept_records);
-        let kept = Vec::from_iter(dirs.map(|it| (me, it.path.display().to_string())));
-        let disks = (me, monitor.disk_report().await);
-        let image = monitor.image();
-        let cluster = ClusterDescription {
-            cluster_id: Some(image.cluster_id().to_string()),
-            controller_id: quorum.as_ref().map_or(-1, |it| it.leader),
-            brokers: image.brokers().map(|it| (node(it), it.fenced)).collect(),
+        let dirs = monitor.dirs().await.into_iter();
+        let kept = dirs.filter(|it| it.has_kept_records);
+        let report = Report {
+            kept_records: kept.map(|it| it.path.display().to_string()).collect(),
+            damaged: damaged(&*monitor).await,
+            disks: monitor.disk_report().await,
+            ..Report::default()
         };
+        let image = monitor.image();
+        let mut facts = facts(&image, image.topics().map(|it| &**it), quorum.clone());
+        facts.reports.of_nodes = BTreeMap::from([(image.node_id().0, report.clone())]);
         Arc::new(Overview {
-            health: judge(
-                image.topics().map(|it| &**it).collect(),
-                &cluster,
-                quorum.as_ref(),
-                &damaged,
-                &kept,
-                &disks,
-            ),
-            disks,
-            damaged,
-            kept,
+            health: facts.judge(),
+            report,
             quorum,
-            cluster,
             image,
         })
     }
 
-    /// The health for somebody who sees only these topics.
-    pub fn health_of(&self, topics: &[Topic]) -> Health {
+    /// The facts for somebody who sees only these topics, and has asked the brokers for `reports`.
+    pub fn facts(&self, topics: &[Topic], mut reports: Reports) -> Facts {
+        let own = reports.of_nodes.entry(self.image.node_id().0);
+        own.or_insert_with(|| self.report.clone());
         let seen = topics.iter().filter_map(|it| self.image.topic_by_id(it.id));
-        judge(
-            seen.map(|it| &**it).collect(),
-            &self.cluster,
-            self.quorum.as_ref(),
-            &self.damaged,
-            &self.kept,
-            &self.disks,
-        )
+        Facts {
+            reports,
+            ..facts(&self.image, seen.map(|it| &**it), self.quorum.clone())
+        }
     }
 
     /// The brokers of `cluster`, with their parts of these topics.
@@ -91,22 +68,27 @@ impl Overview {
     }
 }
 
-fn judge(
-    topics: Vec<&TopicImage>,
-    cluster: &ClusterDescription,
-    quorum: Option<&Quorum>,
-    damaged: &[(i32, String)],
-    kept: &[(i32, String)],
-    disks: &(i32, DiskReport),
-) -> Health {
-    let min_isr = |it: &&TopicImage| (it.name.clone(), it.config.min_insync_replicas as usize);
-    let min_isr = topics.iter().map(min_isr).collect();
-    let topics: Vec<_> = topics.into_iter().map(topic).collect();
-    let mut health = health::judge(cluster, &topics, &min_isr, quorum);
-    health::add_damage(&mut health, &topics, damaged);
-    health::add_kept_records(&mut health, kept);
-    add_reports(&mut health, &topics, &min_isr, std::slice::from_ref(disks));
-    health
+fn facts<'a>(
+    image: &Image,
+    topics: impl Iterator<Item = &'a TopicImage>,
+    quorum: Option<Quorum>,
+) -> Facts {
+    let with_min_isr = |it: &TopicImage| {
+        let min_isr = it.config.min_insync_replicas as usize;
+        (topic(it), (it.name.clone(), min_isr))
+    };
+    let (topics, min_isr) = topics.map(with_min_isr).unzip();
+    Facts {
+        cluster: ClusterDescription {
+            cluster_id: Some(image.cluster_id().to_string()),
+            controller_id: quorum.as_ref().map_or(-1, |it| it.leader),
+            brokers: image.brokers().map(|it| (node(it), it.fenced)).collect(),
+        },
+        topics,
+        min_isr,
+        quorum,
+        reports: Reports::default(),
+    }
 }
 
 /// The damaged replicas of this node.
@@ -137,7 +119,7 @@ pub fn node(broker: &BrokerRegistration) -> Node {
     }
 }
 
-/// Has only what [`health::judge`] reads.
+/// Has only what [`Facts::judge`] reads.
 fn topic(topic: &TopicImage) -> Topic {
     let partition = |it: &PartitionRegistration| Partition {
         error: ErrorCode::NONE,

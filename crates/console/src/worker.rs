@@ -264,6 +264,7 @@ impl Worker {
             "has_schemas": self.node.host.schemas.is_some(),
             "has_connectors": self.node.config.connect.is_some(),
             "has_links": self.node.monitor.image().links().all().next().is_some(),
+            "has_controller": self.node.monitor.knows_controller(),
             "read_only": self.node.config.is_read_only,
             "closed": self.anonymous.as_ref().err(),
             "needs_login": session.is_none(),

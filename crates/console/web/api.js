@@ -5,6 +5,30 @@ import { useEffect, useState } from "./vendor/hooks.js";
 const TOKEN = "ottla-token";
 /** A slow answer is asked for again only after so many times its duration. */
 const PATIENCE = 10;
+const PAUSE_MS_MAX = 15_000;
+/** A query is stale if it waits for so long, and three times as long as usual. */
+const LATE_MS = 5000;
+
+/** For each query on the screen whose data could not be renewed: when they came. */
+const stale = new Map();
+
+function markStale(query, since) {
+  if (stale.get(query) === since) return;
+  if (since == null) stale.delete(query);
+  else stale.set(query, since);
+  dispatchEvent(new Event("stale"));
+}
+
+/** The time of the oldest data on the screen that could not be renewed, if there are any. */
+export function useStaleSince() {
+  const [since, setSince] = useState();
+  useEffect(() => {
+    const update = () => setSince(stale.size ? Math.min(...stale.values()) : undefined);
+    addEventListener("stale", update);
+    return () => removeEventListener("stale", update);
+  }, []);
+  return since;
+}
 
 export class Problem extends Error {
   constructor({ status, error, next, stakes }) {
@@ -71,32 +95,44 @@ export async function search(body, signal, take) {
 
 /**
  * Loads `{data, error}`, and again `every` so many milliseconds while the page is visible. After an error, the old
- * data stay. Without a `name` it loads nothing.
+ * data stay, and count as stale. Without a `name` it loads nothing.
  */
 export function useQuery(name, args = {}, { every = 3000, event = "refresh" } = {}) {
   const key = JSON.stringify([name, args]);
   const [state, setState] = useState({});
   useEffect(() => {
     if (!name) return;
-    let timer, running;
+    const query = Symbol();
+    let timer, running, watch, answeredAt, lastMs;
     const load = async () => {
       clearTimeout(timer);
       running?.abort();
       const { signal } = (running = new AbortController());
       const began = performance.now();
+      clearTimeout(watch);
+      watch = setTimeout(() => markStale(query, answeredAt), Math.max(LATE_MS, 3 * Math.min(lastMs ?? 0, LATE_MS)));
       const result = await get(name, args, signal).then((data) => ({ data }), (error) => ({ error }));
       if (signal.aborted) return;
       const isRefused = [400, 403, 404].includes(result.error?.status);
+      clearTimeout(watch);
+      if (!result.error || isRefused) answeredAt = result.error ? undefined : Date.now();
+      markStale(query, result.error && answeredAt);
+      // One slow answer can be that of a node that was frozen, so it does not delay the next.
+      const tookMs = performance.now() - began;
+      const usualMs = Math.min(tookMs, lastMs ?? tookMs);
+      lastMs = tookMs;
       setState((old) => ({ key, data: old.key === key && !isRefused ? old.data : undefined, ...result }));
       // Each refusal is a line in the audit log.
       if (!every || [400, 403].includes(result.error?.status)) return;
       const again = () => (document.hidden ? (timer = setTimeout(again, 500)) : load());
-      timer = setTimeout(again, Math.max(every, Math.min(30_000, PATIENCE * (performance.now() - began))));
+      timer = setTimeout(again, Math.max(every, Math.min(PAUSE_MS_MAX, PATIENCE * usualMs)));
     };
     load();
     addEventListener(event, load);
     return () => {
       clearTimeout(timer);
+      clearTimeout(watch);
+      markStale(query, undefined);
       running.abort();
       removeEventListener(event, load);
     };

@@ -1,9 +1,10 @@
 // The frame around all screens: navigation, keys, the theme, and the login.
 
-import { logOut, useQuery } from "./api.js";
+import { logOut, useQuery, useStaleSince } from "./api.js";
 import { Empty, ErrorNotice, Heading, html, Session, toast, Toasts } from "./parts/basics.js";
 import { Icon } from "./parts/icons.js";
 import { Palette } from "./parts/palette.js";
+import { Stale } from "./parts/stale.js";
 import { link, useRoute } from "./router.js";
 import { Access } from "./screens/access.js";
 import { Connector, Connectors } from "./screens/connectors.js";
@@ -53,6 +54,7 @@ function Shell({ session }) {
   const { path: [id = "overview", name, tab], query } = useRoute();
   const [isJumping, setJumping] = useState(false);
   const main = useRef();
+  const staleSince = useStaleSince();
   const section = SECTIONS.find((it) => it.id === id);
   const sections = SECTIONS.filter((it) => !it.needs || session[it.needs]);
   const Screen = (name != null && section?.item) || section?.screen || Missing;
@@ -84,7 +86,10 @@ function Shell({ session }) {
       </nav>
       <${Account} session=${session} />
     </header>
-    <main ref=${main} tabindex="-1"><${Screen} key=${place} name=${name} tab=${tab} query=${query} /></main>
+    <main ref=${main} tabindex="-1" class=${staleSince != null || !session.has_controller ? "stale" : undefined}>
+      <${Stale} since=${staleSince} session=${session} isOverview=${id === "overview"} />
+      <${Screen} key=${place} name=${name} tab=${tab} query=${query} />
+    </main>
     ${isJumping && html`<${Palette} sections=${sections} close=${() => setJumping(false)} />`}
     <${Toasts} />
   </div>`;

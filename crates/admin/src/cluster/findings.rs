@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::Admin;
-use client::admin::Resource;
+use client::admin::{ConfigEntry, Resource};
 use env_tokio::TokioEnv;
 use protocol::Str;
 use serde::de::DeserializeOwned;
@@ -29,10 +29,12 @@ impl Findings {
                 .await
         });
         let (_, entries) = described.await?.pop()?;
-        Some(entries.map(|entries| {
-            let values = entries.into_iter();
-            Findings(values.filter_map(|it| Some((it.name, it.value?))).collect())
-        }))
+        Some(entries.map(Findings::of))
+    }
+
+    pub(super) fn of(entries: Vec<ConfigEntry>) -> Findings {
+        let values = entries.into_iter();
+        Findings(values.filter_map(|it| Some((it.name, it.value?))).collect())
     }
 
     pub fn text(&self, key: &'static str) -> Option<&str> {

@@ -1,9 +1,7 @@
 //! What the nodes of a cluster report about it.
 
-pub mod disks;
 pub mod findings;
 pub mod health;
-pub mod journals;
 pub mod nodes;
 
 use std::time::Duration;

@@ -1,9 +1,12 @@
 //! Lists the groups of a cluster.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
-use client::Admin;
+use client::{Admin, Repeat};
 use env_tokio::TokioEnv;
-use protocol::Str;
+use protocol::{FindCoordinatorRequest, Str};
+use types::ErrorCode;
 
 use super::lag::Lag;
 use crate::exit::Failure;
@@ -33,6 +36,14 @@ pub async fn groups(
     states: &[String],
     types: &[String],
 ) -> Result<Vec<ListedGroup>> {
+    Ok(listed(admin, states, types).await?)
+}
+
+async fn listed(
+    admin: &mut Admin<TokioEnv>,
+    states: &[String],
+    types: &[String],
+) -> Result<Vec<ListedGroup>, Failure> {
     let texts = |texts: &[String]| texts.iter().map(Str::from).collect::<Vec<Str>>();
     let groups = admin
         .list_groups(&texts(states), &texts(types))
@@ -50,4 +61,33 @@ pub async fn groups(
         })
         .collect();
     Ok(rows)
+}
+
+/// The groups whose offsets the user may read.
+pub async fn visible(admin: &mut Admin<TokioEnv>) -> Result<Vec<ListedGroup>, Failure> {
+    let mut all = listed(admin, &[], &[]).await?;
+    let hidden = hidden(admin, &all).await?;
+    all.retain(|it| !hidden.contains(&it.group));
+    Ok(all)
+}
+
+/// The groups whose offsets the user may not read: the permission to describe the cluster lists them, too.
+/// Any broker can tell, for all groups at once.
+pub async fn hidden(
+    admin: &mut Admin<TokioEnv>,
+    groups: &[ListedGroup],
+) -> Result<BTreeSet<String>, Failure> {
+    if groups.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let build = |_| FindCoordinatorRequest {
+        coordinator_keys: groups.iter().map(|it| Str::from(&it.group)).collect(),
+        ..Default::default()
+    };
+    let deadline = admin.cluster().deadline();
+    let call = (admin.cluster()).call_any(Repeat::Always, deadline, build, |_| Ok(()));
+    let response = (call.await).map_err(|error| Failure::client("listing groups", &error))?;
+    let refused = (response.coordinators.into_iter())
+        .filter(|it| it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED.0);
+    Ok(refused.map(|it| it.key.to_string()).collect())
 }

@@ -3,6 +3,7 @@
 pub mod change;
 pub mod lag;
 pub mod list;
+pub mod reading;
 pub mod share;
 pub mod show;
 

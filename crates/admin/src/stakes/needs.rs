@@ -17,7 +17,7 @@ use types::ErrorCode;
 use super::all_names;
 use super::settings::describe;
 use crate::cluster::{if_answered, may};
-use crate::link::Survey;
+use crate::link::{Survey, has_had_links};
 use crate::output::printable;
 
 const STREAMS_SUFFIXES: [&str; 4] = [
@@ -207,7 +207,7 @@ async fn dead_letters(admin: &mut Admin<TokioEnv>, topics: &BTreeSet<Str>) -> Ve
 
 /// A user who may not see links learns nothing here. The link then copies the deleted topic again.
 async fn copies(admin: &mut Admin<TokioEnv>, topics: &BTreeSet<Str>) -> Vec<Need> {
-    if !matches!(admin.has_had_links().await, Ok(Some(true))) {
+    if !has_had_links(admin).await.unwrap_or(false) {
         return Vec::new();
     }
     let links = Survey::take(admin)

@@ -1,5 +1,6 @@
 //! Finds topics and their partitions.
 
+pub mod offsets;
 pub mod show;
 pub mod sizes;
 pub mod tiers;

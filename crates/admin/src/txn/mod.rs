@@ -1,5 +1,6 @@
 //! Transactions and their producers.
 
+pub mod blockers;
 pub mod producers;
 pub mod show;
 mod witness;

@@ -14,6 +14,7 @@ mod remove;
 mod throttle;
 mod trim;
 mod upgrade;
+pub(crate) mod workers;
 
 use std::time::Duration;
 

@@ -1,15 +1,15 @@
-//! `ottla cluster trim`, and what `ottla cluster health` says about the state that clients have created.
+//! `ottla cluster trim`
 
 use admin::cluster::findings::Findings;
-use admin::cluster::health::{BROKEN, DEGRADED, Finding, Health, OK, RISK};
+use admin::cluster::health::client_state::{BUDGET, usage};
+use admin::cluster::health::moved::ClientState;
 use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure};
-use admin::output::{self, Output, counted, lines, rows, tell};
-use admin::progress::bytes;
+use admin::output::{self, Output, lines, rows, tell};
 use admin::when;
 use anyhow::Result;
-use broker::monitor::findings::{CLIENT_STATE, ClientState, TIME};
+use broker::monitor::findings::{CLIENT_STATE, TIME};
 use clap::Args;
 use client::Admin;
 use client::admin::{ClusterDescription, ConfigChange, Resource, ResourceKind};
@@ -18,7 +18,6 @@ use protocol::Str;
 
 use super::Waiting;
 
-const BUDGET: &str = "ottla.client.state.bytes";
 const TRIM_BEFORE: &str = "ottla.client.state.trim.before";
 /// The nodes have finished when they have deleted nothing in so many looks.
 const QUIET_LOOKS: usize = 10;
@@ -157,45 +156,4 @@ async fn look(
         }));
     }
     Ok(looks)
-}
-
-fn usage(state: &ClientState) -> String {
-    let [used, budget] = [state.used_bytes, state.budget_bytes].map(|it| bytes(it as u64));
-    format!("{used} of its {budget} for groups, producers and transactional ids")
-}
-
-/// Adds the nodes that are near their budget. A user who may not ask has been told so already.
-pub(super) async fn add_findings(
-    admin: &mut Admin<TokioEnv>,
-    cluster: &ClusterDescription,
-    health: &mut Health,
-) {
-    let looks = look(admin, cluster).await.unwrap_or_default();
-    for Look { node, state, .. } in looks.iter().filter(|it| it.state.is_high()) {
-        let (severity, effect) = match state.stalled_coordinators {
-            0 if state.is_in_reserve() => (DEGRADED, ", so the largest holders get no more".into()),
-            0 => (RISK, String::new()),
-            stalled => {
-                let stalled = counted(stalled, "coordinator");
-                (BROKEN, format!(", and has no memory to load {stalled}"))
-            }
-        };
-        let finding = Finding {
-            severity: severity.to_owned(),
-            what: format!(
-                "node {node} uses {}{effect} ({})",
-                usage(state),
-                state.largest()
-            ),
-            next: format!(
-                "make those clients reuse their ids, and run `ottla cluster trim --idle 1h`; or raise {BUDGET}"
-            ),
-        };
-        if severity == BROKEN || (severity == DEGRADED && health.status == OK) {
-            severity.clone_into(&mut health.status);
-            health.findings.insert(0, finding);
-        } else {
-            health.findings.push(finding);
-        }
-    }
 }

@@ -3,24 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::cluster::findings::Findings;
-use admin::cluster::health::BROKEN;
+use admin::cluster::health::{BROKEN, Part, STALLED};
 use admin::connect::Connect;
 use admin::exit::Failure;
 use admin::output::counted;
 use admin::schemas::options::RegistryOptions;
-use admin::txn::producers::Search;
 use anyhow::Result;
 use broker::monitor::findings::OverruledSetting;
 use clap::Args;
 use client::admin::Resource;
 use client::{Admin, Error};
+use connect_http::Workers;
 use env_tokio::TokioEnv;
 use metadata::findings::OVERRULED_SETTINGS;
 
-use super::{
-    Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, links, queues, schemas,
-};
+use super::{Checks, FAILED, OK, bucket, connect, connectors, copies, host, journals, schemas};
 use crate::cluster::health;
+use crate::cluster::workers::WorkerOptions;
 
 /// Settings that are meant to differ between nodes, by the start of their keys.
 const OF_ONE_NODE: &[&str] = &[
@@ -47,8 +46,8 @@ const OF_ONE_NODE: &[&str] = &[
 
 /// Look for trouble that has not yet caused a failure.
 ///
-/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, the bucket, links, queues, settings that differ
-/// between brokers, the spread of leaders, hanging transactions, and the topics of the schema registry and of Connect.
+/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, settings that differ
+/// between brokers, the spread of leaders, and the topics of the schema registry and of Connect.
 /// The exit code is 1 if a check fails.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -61,7 +60,7 @@ pub(super) struct Examine {
     #[command(flatten)]
     registry: RegistryOptions,
     #[command(flatten)]
-    workers: connectors::WorkerOptions,
+    workers: WorkerOptions,
 }
 
 pub(super) fn run(args: &Examine) -> Result<Checks> {
@@ -91,10 +90,11 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
         if misses_broker {
             // If the broker is among the addresses of --bootstrap, it has failed there, too.
             checks.0.retain(|it| it.check != "port");
-            let next = match has_broker && health(admin, &mut checks).await.is_ok() {
-                true => "start the broker or correct its address, and run this again",
-                false => "`ottla cluster health` says what this means for the partitions",
-            };
+            let next =
+                match has_broker && health(admin, workers.as_ref(), &mut checks).await.is_ok() {
+                    true => "start the broker or correct its address, and run this again",
+                    false => "`ottla cluster health` says what this means for the partitions",
+                };
             checks.warn(
                 "others",
                 "not checked, because they need every broker",
@@ -104,16 +104,13 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
         }
         // A check that cannot be made does not stop the others.
         let results = [
-            ("health", health(admin, &mut checks).await),
+            ("health", health(admin, workers.as_ref(), &mut checks).await),
             ("copies", copies::check(admin, &mut checks).await),
             ("space", space(admin, &mut checks).await),
             ("journal", journals::check(admin, &mut checks).await),
             ("bucket", bucket::check(admin, &mut checks).await),
-            ("links", links::check(admin, &mut checks).await),
-            ("queues", queues::check(admin, &mut checks).await),
             ("settings", settings(admin, &mut checks).await),
             ("leaders", leaders(admin, &mut checks).await),
-            ("transactions", transactions(admin, &mut checks).await),
             (
                 "schemas",
                 schemas::check(admin, registry.as_ref(), &mut checks).await,
@@ -134,19 +131,30 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
     })
 }
 
-async fn health(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
-    let health = health::look(admin).await?;
-    if health.findings.is_empty() {
+async fn health(
+    admin: &mut Admin<TokioEnv>,
+    workers: Option<&Workers>,
+    checks: &mut Checks,
+) -> Result<()> {
+    let (health, passed) = health::look(admin, workers).await?;
+    let check = |part: Part| match part {
+        Part::Cluster => "health",
+        _ => part.name(),
+    };
+    if health.findings.iter().all(|it| it.part != Part::Cluster) {
         checks.ok(
             "health",
             "all partitions have a leader and all their replicas",
         );
     }
-    for finding in health.findings {
-        match finding.severity == BROKEN {
-            true => checks.fail("health", finding.what, finding.next),
-            false => checks.warn("health", finding.what, finding.next),
+    for it in health.findings {
+        match [BROKEN, STALLED].contains(&&*it.severity) {
+            true => checks.fail(check(it.part), it.what, it.next),
+            false => checks.warn(check(it.part), it.what, it.next),
         }
+    }
+    for (part, what) in passed {
+        checks.ok(check(part), what);
     }
     Ok(())
 }
@@ -231,29 +239,5 @@ async fn leaders(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()>
     let electable = partitions().filter(could_lead).count();
     let next = "some brokers do more than their share: run `ottla cluster partitions elect`, or wait: by default, leaders move back within 5 minutes";
     checks.advise("leaders", what, (electable > all / 10).then_some(next));
-    Ok(())
-}
-
-async fn transactions(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
-    let verdict = Search::everywhere().run(admin).await?;
-    match verdict.hanging.len() {
-        0 if verdict.doubt.is_some() => {}
-        0 => checks.ok("transactions", "none hangs"),
-        count => checks.fail(
-            "transactions",
-            format!(
-                "read_committed consumers wait for {}",
-                counted(count, "hanging transaction")
-            ),
-            "`ottla txn hanging` shows them, and `ottla txn abort --hanging` ends them",
-        ),
-    }
-    if let Some(doubt) = verdict.doubt {
-        checks.warn(
-            "transactions",
-            doubt.message,
-            doubt.next.unwrap_or_default(),
-        );
-    }
     Ok(())
 }

@@ -1,12 +1,8 @@
-//! The part of `ottla doctor cluster` that checks the topics, the workers and the tasks of `ottla-connect`.
+//! The part of `ottla doctor cluster` that checks the topics and the workers of `ottla-connect`. The health has its tasks.
 
-use std::path::PathBuf;
-
-use admin::connect::target::Target;
-use admin::exit::{Exit, Failure};
-use admin::output::{command, counted, lines};
+use admin::exit::Failure;
+use admin::output::{command, counted};
 use anyhow::Result;
-use clap::Args;
 use client::admin::Resource;
 use client::{Admin, ErrorCode};
 use connect_http::Workers;
@@ -15,39 +11,6 @@ use env_tokio::TokioEnv;
 use super::Checks;
 
 const CHECK: &str = "connectors";
-
-#[derive(Debug, Args)]
-pub(super) struct WorkerOptions {
-    /// Workers of Connect, whose tasks are checked [env: OTTLA_CONNECT_URL].
-    #[arg(
-        long,
-        value_name = "URL,...",
-        help_heading = "Connection",
-        display_order = 908
-    )]
-    connect_url: Option<String>,
-    /// PEM file with the authorities of their certificates [env: OTTLA_CONNECT_CA].
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "connect_url",
-        help_heading = "Connection",
-        display_order = 909
-    )]
-    connect_ca: Option<PathBuf>,
-}
-
-impl WorkerOptions {
-    /// `--profile` hides the variables, which are about another cluster.
-    pub fn named(&self, target: &Target) -> Result<Option<Workers>, Failure> {
-        let workers = match &self.connect_url {
-            Some(urls) => Workers::new(urls, self.connect_ca.as_deref()).map(Some),
-            None if target.profile.is_some() => Ok(None),
-            None => Workers::of_variables(),
-        };
-        workers.map_err(|error| Failure::lines(Exit::Usage, lines!("{error:#}")))
-    }
-}
 
 pub(super) async fn check(
     admin: &mut Admin<TokioEnv>,
@@ -84,9 +47,6 @@ pub(super) async fn check(
             _ => {}
         }
     }
-    if let Some(workers) = workers {
-        check_tasks(workers, checks).await;
-    }
     Ok(())
 }
 
@@ -122,61 +82,5 @@ async fn count_members(admin: &mut Admin<TokioEnv>, group: &str) -> Result<usize
             Failure::client(&format!("describing the group {group}"), &error),
         ),
         _ => Ok(0),
-    }
-}
-
-async fn check_tasks(workers: &Workers, checks: &mut Checks) {
-    let connectors = match workers.connectors().await {
-        Ok(connectors) => connectors,
-        Err(error) => {
-            return checks.fail(
-                CHECK,
-                error.to_string(),
-                "start a worker, or correct its URL",
-            );
-        }
-    };
-    let findings_before = checks.0.len();
-    for connector in &connectors {
-        for task in &connector.tasks {
-            let name = format!("task {} of {}", task.id, connector.name);
-            let error = task.last_error.as_deref().unwrap_or("it was restarted");
-            for trouble in &task.troubles {
-                let (subject, cause, remedy) =
-                    (&trouble.subject, &trouble.cause, trouble.remedy.clone());
-                match trouble.is_stall {
-                    true => checks.fail(
-                        CHECK,
-                        format!("{name} is stalled: {subject}: {cause}"),
-                        remedy,
-                    ),
-                    false => {
-                        checks.warn(CHECK, format!("{name} warns: {subject}: {cause}"), remedy)
-                    }
-                }
-            }
-            match task.state.as_str() {
-                "FAILED" => checks.fail(
-                    CHECK,
-                    format!("{name} has failed: {error}"),
-                    "remove the cause; the task is tried again by itself",
-                ),
-                "RESTARTING" => checks.warn(
-                    CHECK,
-                    format!("{name} is being retried: {error}"),
-                    "check the system that it reads or writes",
-                ),
-                "UNASSIGNED" => checks.warn(
-                    CHECK,
-                    format!("{name} has not started"),
-                    "if this lasts, read the logs of the workers",
-                ),
-                _ => {}
-            }
-        }
-    }
-    if checks.0.len() == findings_before {
-        let count = counted(connectors.len(), "connector");
-        checks.ok(CHECK, format!("no task of {count} has trouble"));
     }
 }

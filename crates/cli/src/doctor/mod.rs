@@ -8,8 +8,6 @@ mod connectors;
 mod copies;
 mod host;
 mod journals;
-mod links;
-mod queues;
 mod schemas;
 
 use admin::exit::{Exit, Failure};

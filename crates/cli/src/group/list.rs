@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin::exit::Exit;
 use admin::group::lag::{Lag, PartitionCounts};
 use admin::group::list::{ListedGroup, groups};
+use admin::group::reading::EMPTY;
 use admin::group::share::SHARE;
 use admin::output::{self, Output, printable, some, tell};
 use admin::range::{self, Ends, Found};
@@ -18,8 +19,6 @@ use types::{ErrorCode, Mono};
 
 /// Committed offsets and members get this part of the command's time, so that a slow coordinator does not fail the list.
 const TIMEOUT_PARTS: u32 = 3;
-/// The state of a group without members.
-const EMPTY: &str = "Empty";
 
 /// List groups with their lag.
 ///

@@ -1,9 +1,11 @@
 //! The overview and the nodes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use admin::cluster::findings::Findings;
-use admin::cluster::{health, if_answered, may};
+use admin::cluster::health::{Flow, Reports, take_out};
+use admin::cluster::{if_answered, may};
 use admin::{group, topic};
 use broker::monitor::findings::{BucketStatus, Connections};
 use client::admin::QuorumReplica;
@@ -16,8 +18,9 @@ use types::Uuid;
 
 use super::{Answer, Call};
 use crate::history::{Recorded, Series};
-use crate::overview::{Overview, under_replicated};
+use crate::overview::Overview;
 use crate::problem::{Attempt as _, Problem};
+use crate::worker::Node;
 
 const BUSIEST: usize = 5;
 
@@ -27,13 +30,14 @@ pub(super) async fn overview(Call { admin, node, .. }: Call<'_>) -> Answer {
         .describe_cluster(true)
         .await
         .when("listing the nodes")?;
-    let topics = topic::list(admin).await?;
-    let overview = node
-        .host
-        .overview
-        .get(Overview::of(node.monitor.clone()))
-        .await;
-    let health = has_rights.then(|| overview.health_of(&topics));
+    let mut topics = topic::list(admin).await?;
+    let reports = Reports::ask(admin, &cluster).await;
+    let overview = recent_overview(node).await;
+    let mut facts = overview.facts(&topics, reports);
+    let health = has_rights.then(|| facts.judge());
+    let dead = facts.unfenced_dead().to_vec();
+    take_out(&mut topics, &dead);
+    take_out(&mut facts.topics, &dead);
     let quorum = overview
         .quorum
         .as_ref()
@@ -54,7 +58,7 @@ pub(super) async fn overview(Call { admin, node, .. }: Call<'_>) -> Answer {
                 "observers": replicas(&quorum.observers),
             })
         });
-    let partitions = || topics.iter().flat_map(|it| it.partitions.values());
+    let partitions = || facts.topics.iter().flat_map(|it| it.partitions.values());
     let history = node.history.read().await;
     let mut busiest: Vec<_> = (topics.iter().filter(|it| !it.internal))
         .filter_map(|it| Some((it.name.as_str(), *history.last_rates.get(&it.id)?)))
@@ -66,17 +70,38 @@ pub(super) async fn overview(Call { admin, node, .. }: Call<'_>) -> Answer {
         "cluster_id": cluster.cluster_id,
         "status": health.as_ref().unwrap_or(&overview.health).status,
         "findings": health.as_ref().map(|it| &it.findings),
-        "restart_advice": health.as_ref().map(health::restart_advice),
+        "restart_advice": health.as_ref().map(|it| it.restart_advice()),
         "nodes": overview.nodes(&cluster, &topics),
+        "silent": facts.reports.silent,
         "quorum": quorum,
         "topics": topics.iter().filter(|it| !it.internal).count(),
         "partitions": partitions().count(),
-        "under_replicated": topics.iter().map(|it| under_replicated(&overview.image, it)).sum::<usize>(),
+        "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
         "leaderless": partitions().filter(|it| it.leader < 0).count(),
         // The sum includes topics that were deleted, and nobody can tell whether the user could see those.
         "rate": total_rate(&history, &topics).filter(|_| has_rights),
         "busiest": busiest,
+        "has_all_rates": history.has_all_rates,
     }))
+}
+
+/// The findings about links, connectors, transactions and groups. They take longer than the [`overview`].
+pub(super) async fn flow(
+    Call {
+        admin, node, user, ..
+    }: Call<'_>,
+) -> Answer {
+    let has_controller = recent_overview(node).await.quorum.is_some();
+    let mut flow = Flow::ask(admin, has_controller).await;
+    if let Some(workers) = &node.config.connect {
+        flow.add_connectors(super::connectors::visible(workers, &user).await);
+    }
+    Ok(json!(flow.findings))
+}
+
+async fn recent_overview(node: &Node) -> Arc<Overview> {
+    let recent = &node.host.overview;
+    recent.get(Overview::of(node.monitor.clone())).await
 }
 
 /// The sum over all topics, unless it would include some that the user does not see.

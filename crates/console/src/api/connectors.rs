@@ -1,27 +1,32 @@
 //! The connectors of Connect. The node has one login to the workers for all users, so it applies the ACLs itself.
 
 use axum::http::StatusCode;
-use connect_http::{Action, Workers};
+use connect_http::{Action, Connector, Workers};
 use security::acl::{CLUSTER, Operation, Resource};
 use serde_json::json;
 
 use super::{Answer, Call};
 use crate::problem::Problem;
+use crate::user::User;
 use crate::worker::Node;
 
 const HIDDEN: &str = "Its text needs the permission DescribeConfigs on the cluster.";
 
 pub(super) async fn list(Call { node, user, .. }: Call<'_>) -> Answer {
-    let workers = workers(node)?;
+    let connectors = visible(workers(node)?, &user).await.map_err(|why| {
+        Problem::new(StatusCode::BAD_GATEWAY, why)
+            .next("check the workers, and `OTTLA_CONNECT_URL`")
+    })?;
+    Ok(json!(connectors))
+}
+
+/// What `user` may see of the connectors, or of the reason why no worker responds.
+pub(super) async fn visible(workers: &Workers, user: &User) -> Result<Vec<Connector>, String> {
     // An error can quote a record, a path or a host.
     let may_see_errors = user.may(Operation::DescribeConfigs, Resource::Cluster, CLUSTER);
-    let mut connectors = workers.connectors().await.map_err(|error| {
-        let text = match may_see_errors {
-            true => error.to_string(),
-            false => "no worker of Connect gives the status".to_owned(),
-        };
-        Problem::new(StatusCode::BAD_GATEWAY, text)
-            .next("check the workers, and `OTTLA_CONNECT_URL`")
+    let mut connectors = (workers.connectors().await).map_err(|error| match may_see_errors {
+        true => error.to_string(),
+        false => "no worker of Connect gives the status".to_owned(),
     })?;
     connectors.retain(|it| {
         user.may(
@@ -41,7 +46,7 @@ pub(super) async fn list(Call { node, user, .. }: Call<'_>) -> Answer {
             }
         }
     }
-    Ok(json!(connectors))
+    Ok(connectors)
 }
 
 pub(super) async fn change(call: Call<'_>) -> Answer {

@@ -1,79 +1,18 @@
 //! Groups, their lag, and their offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use admin::exit::Tally;
-use admin::group::list::{self, ListedGroup};
 use admin::group::{Selection, change, share, show};
-use admin::topic;
+use client::TopicPartition;
 use client::group::share_admin::ReleaseFilter;
-use client::{Admin, Repeat, TopicPartition};
-use env_tokio::TokioEnv;
-use protocol::{FindCoordinatorRequest, Str};
+use protocol::Str;
 use serde::Deserialize;
 use serde_json::json;
-use types::{ErrorCode, Offset, Uuid};
+use types::Offset;
 
 use super::{Answer, Call};
 use crate::problem::{Attempt as _, Problem};
-
-/// The lags are those of the last survey.
-pub(super) async fn list(call: Call<'_>) -> Answer {
-    let groups = list::groups(call.admin, &[], &[]).await?;
-    let topics = topic::list(call.admin).await?;
-    let topics: BTreeMap<_, _> = topics.iter().map(|it| (it.id, it)).collect();
-    // The right to describe the cluster lists all groups, but does not show their offsets.
-    let hidden = hidden_groups(call.admin, &groups).await?;
-    let history = call.node.history.read().await;
-    let rows = groups.iter().map(|group| {
-        let id = Str::from(&group.group);
-        let lags = history
-            .last_lags
-            .range((id.clone(), Uuid::ZERO)..)
-            .take_while(|(key, _)| key.0 == id);
-        let lags = lags.filter(|_| !hidden.contains(&id));
-        let (mut by_topic, mut uncommitted) = (BTreeMap::new(), BTreeMap::new());
-        for (key, lag) in lags {
-            if let Some(topic) = topics.get(&key.1) {
-                let committed = history.last_committed.get(key).copied().unwrap_or(0);
-                by_topic.insert(topic.name.as_str(), lag);
-                uncommitted.insert(
-                    topic.name.as_str(),
-                    topic.partitions.len().saturating_sub(committed),
-                );
-            }
-        }
-        let mut row = json!(group);
-        row["lags"] = json!(by_topic);
-        row["uncommitted"] = json!(uncommitted.values().sum::<usize>());
-        row["uncommitted_by_topic"] = json!(uncommitted);
-        row
-    });
-    Ok(rows.collect())
-}
-
-/// The groups whose offsets the user may not read. Any broker can tell, for all groups at once.
-async fn hidden_groups(
-    admin: &mut Admin<TokioEnv>,
-    groups: &[ListedGroup],
-) -> Result<BTreeSet<Str>, Problem> {
-    if groups.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    let build = |_| FindCoordinatorRequest {
-        coordinator_keys: groups.iter().map(|it| Str::from(&it.group)).collect(),
-        ..Default::default()
-    };
-    let deadline = admin.cluster().deadline();
-    let answer = admin
-        .cluster()
-        .call_any(Repeat::Always, deadline, build, |_| Ok(()))
-        .await;
-    let coordinators = answer.when("listing groups")?.coordinators.into_iter();
-    let refused =
-        coordinators.filter(|it| it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED.0);
-    Ok(refused.map(|it| it.key).collect())
-}
 
 pub(super) async fn show(call: Call<'_>) -> Answer {
     let id = Str::from(call.text("group")?);
@@ -105,6 +44,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         Some((it.topic.as_str(), series))
     });
     answer["history"] = json!(series.collect::<BTreeMap<_, _>>());
+    super::lags::complete(&group, &mut answer);
     Ok(answer)
 }
 

@@ -6,6 +6,7 @@ mod access;
 mod cluster;
 mod connectors;
 mod groups;
+mod lags;
 mod records;
 mod schemas;
 mod settings;
@@ -48,6 +49,7 @@ pub(super) struct Call<'a> {
 pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
     match name {
         "overview" => cluster::overview(call).await,
+        "flow" => cluster::flow(call).await,
         "nodes" => cluster::nodes(call).await,
         "disks" => cluster::disks(call).await,
         "names" => cluster::names(call).await,
@@ -60,7 +62,8 @@ pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
         "subject" => schemas::show(call).await,
         "connectors" => connectors::list(call).await,
         "links" => cluster::links(call).await,
-        "groups" => groups::list(call).await,
+        "groups" => lags::list(call).await,
+        "groups/blockers" => lags::blockers(call).await,
         "group" => groups::show(call).await,
         "group/plan" => groups::plan(call).await,
         "transactions" => transactions::list(call).await,

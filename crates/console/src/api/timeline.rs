@@ -57,6 +57,11 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
             }),
         })
     });
+    // Without a controller nothing changes, whatever fails. Every user is told when that was.
+    let controlled = seen.changes.iter().filter_map(|(at, change)| match change {
+        Change::Controller { after, .. } => Some(json!([at, after.is_some()])),
+        _ => None,
+    });
     let image = monitor.image();
     let nodes = image
         .brokers()
@@ -65,6 +70,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         "since": seen.since_ms,
         "now": jiff::Timestamp::now().as_millisecond(),
         "controller": monitor.controller().filter(|_| has_rights).map(|it| it.0),
+        "controlled": Value::from_iter(controlled),
         "nodes": Value::from_iter(nodes),
         "changes": Value::from_iter(changes),
     }))

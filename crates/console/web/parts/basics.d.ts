@@ -1,5 +1,7 @@
 // The types of what checked screens import from basics.js.
 
+export function sentence(text: string): unknown;
+
 /** Templates are text, so the properties in them are not checked. */
 export type Component = (properties: never) => unknown;
 

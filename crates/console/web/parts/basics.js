@@ -2,7 +2,7 @@
 
 import { capital } from "../format.js";
 import { link } from "../router.js";
-import { useEffect, useId, useState } from "../vendor/hooks.js";
+import { useContext, useEffect, useId, useState } from "../vendor/hooks.js";
 import htm from "../vendor/htm.js";
 import { cloneElement, createContext, h } from "../vendor/preact.js";
 import { Icon } from "./icons.js";
@@ -39,6 +39,9 @@ export const Figures = ({ of }) => html`<dl class="card figures">
 export const Facts = ({ of }) => html`<dl class="facts">${of.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>`;
 
 export const Badge = ({ tone, children }) => html`<span class="badge ${tone ?? ""}">${children}</span>`;
+
+/** A state that comes from the cluster's metadata. Without an active controller, they do not record failures. */
+export const StateBadge = (badge) => h(Badge, useContext(Session).has_controller || badge.tone === "bad" ? badge : { children: "Unknown" });
 
 export const Meter = ({ part, tone }) => html`<span class="meter ${tone ?? ""}">
   <span style=${{ width: `${part > 0 ? Math.max(2, 100 * Math.min(1, part)) : 0}%` }} />

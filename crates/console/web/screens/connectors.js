@@ -18,8 +18,6 @@ import { link } from "../router.js";
 const TONES = { RUNNING: "good", FAILED: "bad", STALLED: "bad", WARNING: "warn", RESTARTING: "warn", UNASSIGNED: "warn" };
 /** A connector has the first of these states that one of its tasks has. */
 const TROUBLES = ["FAILED", "STALLED", "RESTARTING", "WARNING", "UNASSIGNED"];
-/** @type {Record<string, string>} */
-const PREDICATES = { FAILED: "has failed", STALLED: "is stalled", RESTARTING: "is being retried", WARNING: "has a warning", UNASSIGNED: "has not started" };
 /** @type {Record<string, [string, string, string]>} */
 const ACTIONS = {
   restart: ["Restart", "Restarted", "Its tasks end, and continue at their offsets."],
@@ -65,17 +63,6 @@ const CONNECTORS = [
   { title: "Lag", kind: "number", show: (it) => lagOf(it.tasks) },
   { title: "Last error", kind: "wraps minor", value: (it) => lastFailed(it.tasks)?.last_error, show: (it) => errorOf(lastFailed(it.tasks)) },
 ];
-
-/**
- * The connectors that need attention, the worst first.
- * @param {Status[]} connectors
- */
-export const connectorFindings = (connectors) => TROUBLES.flatMap((state) =>
-  connectors.filter((it) => stateOf(it) === state).map(({ name, tasks }) => {
-    const [trouble] = tasks.flatMap((it) => it.troubles);
-    const detail = state !== "FAILED" && trouble ? describe(trouble) : lastFailed(tasks)?.last_error;
-    return { name, tone: TONES[state], predicate: PREDICATES[state], detail };
-  }));
 
 /** @param {Trouble} trouble */
 const describe = ({ subject, cause }) => (subject ? `${subject}: ${cause}` : cause);
@@ -129,7 +116,7 @@ function Details({ connector: { type, tasks } }) {
     Object.entries(task.gauges).map(([name, value]) => [`${name} of task ${task.id}`, name.endsWith("_bytes") ? bytes(value) : number(value)]));
   return html`
     ${tasks.flatMap((task) => task.troubles.map((it) => html`
-      <${Notice} tone=${it.is_stall ? "bad" : "warn"} title="Task ${task.id} ${PREDICATES[it.is_stall ? "STALLED" : "WARNING"]}">
+      <${Notice} tone=${it.is_stall ? "bad" : "warn"} title="Task ${task.id} ${it.is_stall ? "is stalled" : "has a warning"}">
         <p>${describe(it)}</p><p class="quiet">${it.remedy}</p>
       <//>`))}
     <${Figures} of=${[["Type", capital(type)], ["Running tasks", running(tasks)], ["Lag", lagOf(tasks)], ["Restarts", number(sum(tasks.map((it) => it.restarts)))]]} />

@@ -3,6 +3,7 @@
 import { post, useQuery } from "../api.js";
 import { capital, counted, number, sum } from "../format.js";
 import { Card, Empty, Field, Figures, Heading, html, Loaded, Notice, useForm } from "../parts/basics.js";
+import { Blockers } from "../parts/blockers.js";
 import { ChartCard } from "../parts/chart.js";
 import { Confirm, FormDialog, Opens } from "../parts/dialog.js";
 import { numbers, Table } from "../parts/table.js";
@@ -36,6 +37,7 @@ export function Group({ name }) {
     <//>
     <${Loaded} query=${query}>${() => html`
       ${isShare && html`<${Warnings} ...${group} />`}
+      <${Blockers} ...${group} />
       <${Figures} of=${[
         ["Lag", number(group.lag), { note: "records" }],
         ...(isShare ? [["In flight", number(records(group.in_flight)), { note: "records" }]] : []),

@@ -16,6 +16,8 @@ export const stateBadge = ({ state }) => html`<${Badge} tone=${state === "Stable
 
 export const PARTIAL_LAG = "A lag with + leaves out partitions without a committed offset.";
 
+const UNKNOWN_LAG = "Some lags are unknown: a leader or a coordinator does not answer, or you may not read the group's offsets.";
+
 /** A column with a bar for each lag. `isPartial` tells whether the lag of a row leaves out partitions. */
 export function lagColumn(rows, value, isPartial) {
   const most = rows.reduce((most, it) => Math.max(most, value(it) ?? 0), 0);
@@ -44,6 +46,7 @@ export function GroupTable({ query, topic }) {
         empty=${html`<${Empty} icon="groups" title=${topic ? "No group has offsets in this topic" : "No groups yet"}>
           A group appears when its first consumer starts: <code>ottla consume ${PLAIN_TOPIC.test(topic ?? "") ? topic : "TOPIC"} -g billing</code>
         <//>`} />
+      ${rows.some((it) => !it.has_whole_lag) && html`<footer><span>${UNKNOWN_LAG}</span></footer>`}
       ${rows.some(isPartial) && html`<footer><span>${PARTIAL_LAG}</span></footer>`}
     <//>`;
   }}<//>`;

@@ -7,7 +7,8 @@ import { numbers, Table } from "../parts/table.js";
 import { link } from "../router.js";
 
 /**
- * @typedef {{ topic: string, state: string, lag: number | null, behind_ms: number | null, has_direct_producers: boolean, is_deleted_at_source: boolean, failure: string | null }} Topic
+ * @typedef {{ topic: string, state: string, lag: number | null, behind_ms: number | null, has_direct_producers: boolean, is_deleted_at_source: boolean, failure: string | null,
+ *   partitions: { problem: string | null }[] }} Topic
  * @typedef {{ group: string, state: string, runs_at_source: boolean, waits_here: boolean }} Group
  * @typedef {{ kind: string, name: string, by: string }} Lockout
  * @typedef {{ name: string, state: string, copies: number, held_groups: number, source_cluster: string, offsets_age_ms: number | null,
@@ -19,13 +20,17 @@ const TONES = { copying: "info", forwarding: "info", held: "info", promoted: "go
 
 const state = (/** @type {{ state: string }} */ it) => html`<${Badge} tone=${TONES[it.state] ?? "warn"}>${it.state}<//>`;
 
+/** Such a topic knows only an old end of its source. */
+const isHalted = (/** @type {Topic} */ it) => it.partitions.some((partition) => partition.problem != null);
+const halted = () => html`<${Badge} tone="bad">not copied<//>`;
+
 /** @type {import("../parts/table.js").Column<Topic>[]} */
 const TOPICS = [
   { title: "Topic", kind: "name clipped", value: (it) => it.topic, show: (it) => html`<a href=${link(["topics", it.topic])}>${it.topic}</a>` },
-  { title: "State", value: (it) => it.state, show: state },
-  numbers("Only at the source", (it) => it.lag),
+  { title: "State", value: (it) => it.state, show: (it) => (isHalted(it) ? halted() : state(it)) },
+  numbers("Only at the source", (it) => (isHalted(it) ? null : it.lag)),
   numbers("Behind", (it) => it.behind_ms, duration),
-  { title: "Producers at the source", kind: "minor", value: (it) => (it.has_direct_producers ? "Yes" : "No") },
+  { title: "Producers at the source", kind: "minor", value: (it) => (it.has_direct_producers ? "Yes" : isHalted(it) ? null : "No") },
   { title: "Note", kind: "clipped", value: (it) => (it.is_deleted_at_source ? "The source has deleted the topic" : it.failure) },
 ];
 
@@ -63,7 +68,7 @@ function card(it) {
     ${it.warnings.map((text) => html`<${Notice} tone="warn" title=${`${it.name}: ${text}`} />`)}
     ${it.blockers.map((text) => html`<${Notice} tone="warn" title=${`${it.name} is not ready for a switch: ${text}`} />`)}
     <${Figures} of=${Object.entries(facts)} />
-    <${Card} title=${`${it.name}, from the cluster ${it.source_cluster}`} tools=${state(it)}>
+    <${Card} title=${`${it.name}, from the cluster ${it.source_cluster}`} tools=${it.topics.length > 0 && it.topics.every(isHalted) ? halted() : state(it)}>
       <${Table} label=${`Topics of ${it.name}`} filter=${it.topics.length > 10 && "Filter topics"} columns=${TOPICS} rows=${it.topics}
         id=${(/** @type {Topic} */ row) => row.topic} empty=${html`<${Empty} icon="topics" title="No topic matches" />`} />
       ${it.groups.length > 0 && html`<${Table} label=${`Groups of ${it.name}`} columns=${GROUPS} rows=${it.groups} id=${(/** @type {Group} */ row) => row.group} />`}

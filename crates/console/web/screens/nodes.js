@@ -7,15 +7,15 @@ import { Settings } from "../parts/settings.js";
 import { numbers, Table } from "../parts/table.js";
 import { link } from "../router.js";
 
-const TONES = { active: "good", drained: "warn", fenced: "bad" };
+const TONES = { active: "good", drained: "warn", fenced: "bad", "no answer": "bad" };
 
-/** The brokers, and the voters that are none. Only a controller fences brokers: without one, their state is old. */
-function allNodes({ nodes, quorum, findings }) {
+/** The brokers, and the voters that are none. Only a controller fences brokers, so the node also asks each of them. */
+function allNodes({ nodes, quorum, silent }) {
   const voters = quorum?.voters.map((it) => it.node) ?? [];
   const role = (node) => (!quorum ? null : node === quorum.leader ? "Active controller" : voters.includes(node) ? "Voter" : "Observer");
   const behind = (node) => quorum && [...quorum.voters, ...quorum.observers].find((it) => it.node === node)?.behind;
   const controllers = voters.filter((node) => nodes.every((it) => it.node !== node)).map((node) => ({ node, state: "no broker" }));
-  const state = (it) => (findings && !quorum ? "unknown" : it.state);
+  const state = (it) => (silent.includes(it.node) ? "no answer" : it.state);
   return [...nodes, ...controllers].map((it) => ({ ...it, state: state(it), role: role(it.node), metadata_lag: behind(it.node) }));
 }
 
@@ -127,7 +127,7 @@ export function Node({ name }) {
         ["Not in sync", number(node.behind), { tone: node.behind > 0 && "warn" }],
         ["Metadata lag", number(node.metadata_lag)],
       ]} />
-      ${node.state !== "fenced" && html`<${Connections} query=${reports} node=${node.node} />
+      ${TONES[node.state] !== "bad" && html`<${Connections} query=${reports} node=${node.node} />
         <${Disks} cluster=${cluster} node=${node.node} /><${Bucket} reports=${reports.data} node=${node.node} />
         <${Settings} owner=${{ broker: name }} />`}`
       : html`<${Card}><${Empty} icon="nodes" title=${node ? "This node is only a controller" : "There is no such node"} /><//>`}<//>`;

@@ -2,7 +2,7 @@
 
 import { post, useQuery } from "../api.js";
 import { bytes, counted, rate, sum } from "../format.js";
-import { Badge, Card, Check, Empty, Field, Heading, html, Loaded, Pairs, useForm } from "../parts/basics.js";
+import { Card, Check, Empty, Field, Heading, html, Loaded, Pairs, StateBadge, useForm } from "../parts/basics.js";
 import { FormDialog, Opens } from "../parts/dialog.js";
 import { numbers, Table } from "../parts/table.js";
 import { go, link } from "../router.js";
@@ -15,7 +15,7 @@ function health({ leaderless, damaged, under_replicated }) {
   return under_replicated ? ["warn", `${under_replicated} under-replicated`] : ["good", "In sync"];
 }
 
-export const healthBadge = (topic) => html`<${Badge} tone=${health(topic)[0]}>${health(topic)[1]}<//>`;
+export const healthBadge = (topic) => html`<${StateBadge} tone=${health(topic)[0]}>${health(topic)[1]}<//>`;
 
 const COLUMNS = [
   { title: "Topic", kind: "name clipped", value: (it) => it.topic },
