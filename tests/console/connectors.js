@@ -71,6 +71,8 @@ export async function connectors(site) {
       await site.page.getByRole("link", { name: "Overview" }).click();
       await site.sees("The nodes are well, but 1 connector needs attention");
       await site.look("overview-connectors");
+      const { status, findings } = await site.ottla("cluster health");
+      assert.deepEqual([status, findings.map((it) => it.subject)], ["ok", [`broken/${MARKUP}`]]);
       await site.click(`broken/${MARKUP}`, "link");
       const change = async (verb, state) => {
         await site.click(verb);

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Installs Playwright and Chromium, and tests the console with them. README.md describes the tests.
 
-  console.py [screens] [rights] [schemas] [connectors] [links] [scale]
+  console.py [screens] [rights] [schemas] [connectors] [health] [outages] [links] [scale]
 """
 
 import os
@@ -27,6 +27,9 @@ def install(folder):
 try:
     node = program("node", "nodejs")
     program("openssl", "openssl")
+    if not sys.argv[1:] or "links" in sys.argv:
+        program("java", "openjdk-25-jdk-headless")
+        program("mvn", "maven")
     places = {
         "OTTLA_BIN": binary(),
         "CHROMIUM": program("chromium", "chromium"),

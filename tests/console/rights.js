@@ -154,7 +154,7 @@ export async function rights(site) {
 
       const [alice, admin] = [await session("alice", "wonderland"), await session("admin", "sesame")];
       await until(async () => assert.deepEqual((await api("groups", admin)).json()[0].lags, { orders: 1, salaries: 2 }));
-      const lists = ["overview", "nodes", "disks", "names", "topics", "groups", "transactions", "transactions/hanging"];
+      const lists = ["overview", "flow", "nodes", "disks", "names", "topics", "groups", "transactions", "transactions/hanging"];
       for (const name of reads) {
         const { status, text } = await api(`${name}?${query}`, alice);
         if (lists.includes(name)) assert.doesNotMatch(`${status} ${text}`, /^[^2]|salaries|payroll|data/, name);

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { connectors } from "./connectors.js";
+import { health, outages } from "./health.js";
 import { links } from "./links.js";
 import { rights } from "./rights.js";
 import { scale } from "./scale.js";
@@ -10,7 +11,7 @@ import { schemas } from "./schemas.js";
 import { screens } from "./screens.js";
 import { MODULES, Site, WORK } from "./site.js";
 
-const PARTS = { screens, rights, schemas, connectors, links, scale };
+const PARTS = { screens, rights, schemas, connectors, health, outages, links, scale };
 const counts = { ok: 0, FAILED: 0 };
 
 function say(word, name, detail) {
