@@ -89,6 +89,7 @@ export async function health(site) {
         await site.sees(text);
         node.child.kill("SIGSTOP");
         await notice.waitFor();
+        await site.page.getByText("Healthy").waitFor({ state: "detached" });
         await site.look(`stale-${place.split("/")[0]}`);
         node.child.kill("SIGCONT");
         await notice.waitFor({ state: "detached" });
@@ -165,6 +166,9 @@ export async function outages(site) {
       const { status, findings } = JSON.parse(await site.run("bash", ["-c", '! "$0" cluster health --output=json', OTTLA_BIN]));
       assert.deepEqual([status, findings.filter((it) => /^node \d/.test(it.what)).map((it) => it.what[5])], ["broken", ["2", "3"]]);
 
+      await site.visit("nodes");
+      await site.shows("Disks", [0], ["Node 1"]);
+      await site.look("nodes-two-dead");
       await site.visit("timeline");
       await site.sees("Node 1 knows no active controller");
       await site.table("Changes", (rows) => assert.deepEqual(rows[0].slice(1, 3), ["Controller", "No controller"]));

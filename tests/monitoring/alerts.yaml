@@ -103,6 +103,18 @@ tests:
       - {expr: 'count(ALERTS{alertname="LinkIsNotReady", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="RecordsAfterPromotion", alertstate="firing"})', eval_time: 25m, exp_samples: [{value: 1}]}
 
+  - name: a transaction hangs in one partition, and others are busy or idle
+    interval: 1m
+    input_series:
+      - {series: 'ottla_partition_last_stable_offset{topic="hangs", partition="0"}', values: 5x40}
+      - {series: 'kafka_topic_partition_current_offset{topic="hangs", partition="0"}', values: 6+1x40}
+      - {series: 'ottla_partition_last_stable_offset{topic="busy", partition="0"}', values: 5+1x40}
+      - {series: 'kafka_topic_partition_current_offset{topic="busy", partition="0"}', values: 6+1x40}
+      - {series: 'ottla_partition_last_stable_offset{topic="idle", partition="0"}', values: 5x40}
+      - {series: 'kafka_topic_partition_current_offset{topic="idle", partition="0"}', values: 5x40}
+    promql_expr_test:
+      - {expr: 'count by (topic) (ALERTS{alertname="TransactionBlocksConsumers", alertstate="firing"})', eval_time: 30m, exp_samples: [{labels: '{topic="hangs"}', value: 1}]}
+
   - name: a share group gives up a task
     interval: 1m
     input_series:

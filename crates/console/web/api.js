@@ -24,6 +24,7 @@ export function useStaleSince() {
   const [since, setSince] = useState();
   useEffect(() => {
     const update = () => setSince(stale.size ? Math.min(...stale.values()) : undefined);
+    update();
     addEventListener("stale", update);
     return () => removeEventListener("stale", update);
   }, []);

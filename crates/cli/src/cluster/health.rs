@@ -121,7 +121,8 @@ pub(crate) async fn look(
 }
 
 async fn flow(admin: &mut Admin<TokioEnv>, facts: &Facts, workers: Option<&Workers>) -> Flow {
-    let mut flow = Flow::ask(admin, facts.quorum.is_some()).await;
+    let is_reachable = facts.quorum.is_some() && facts.reports.silent.is_empty();
+    let mut flow = Flow::ask(admin, is_reachable).await;
     if let Some(workers) = workers {
         flow.add_connectors(workers.connectors().await.map_err(|it| it.to_string()));
     }

@@ -130,13 +130,12 @@ pub(super) async fn nodes(Call { admin, .. }: Call<'_>) -> Answer {
     if !may_on_cluster(admin, Operation::DescribeConfigs).await? {
         return Ok(Value::Null);
     }
-    let running = admin.describe_cluster(false).await;
     let mut nodes = Vec::new();
-    for (node, _) in running.when("listing the nodes")?.brokers {
-        let findings = Findings::ask(admin, node.id, &[VERSION, CONNECTIONS, BUCKET]).await;
+    for node in answering(admin).await? {
+        let findings = Findings::ask(admin, node, &[VERSION, CONNECTIONS, BUCKET]).await;
         let findings = findings.and_then(Result::ok).unwrap_or_default();
         nodes.push(json!({
-            "node": node.id,
+            "node": node,
             "version": findings.text(VERSION),
             "connections": findings.json::<Vec<Connections>>(CONNECTIONS),
             "bucket": findings.json::<BucketStatus>(BUCKET),
@@ -148,8 +147,9 @@ pub(super) async fn nodes(Call { admin, .. }: Call<'_>) -> Answer {
 /// The log directories of the brokers that answer.
 pub(super) async fn disks(Call { admin, .. }: Call<'_>) -> Answer {
     let mut disks = Vec::new();
+    let answering = answering(admin).await?;
     let brokers = if_answered(admin, async |admin| {
-        admin.describe_log_dirs(&[], None).await
+        admin.describe_log_dirs(&answering, None).await
     })
     .await;
     for (node, dirs) in brokers.unwrap_or_default() {
@@ -168,6 +168,15 @@ pub(super) async fn disks(Call { admin, .. }: Call<'_>) -> Answer {
         }
     }
     Ok(disks.into())
+}
+
+/// A broker that has died and is not fenced would take the time of the others.
+async fn answering(admin: &mut Admin<TokioEnv>) -> Result<Vec<i32>, Problem> {
+    let running = admin.describe_cluster(false).await;
+    let running = running.when("listing the nodes")?;
+    let silent = Reports::ask(admin, &running).await.silent;
+    let ids = running.brokers.iter().map(|(node, _)| node.id);
+    Ok(ids.filter(|id| !silent.contains(id)).collect())
 }
 
 /// What the user can jump to.

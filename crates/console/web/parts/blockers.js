@@ -20,7 +20,7 @@ export function Blockers({ group, group_type, unstarted }) {
   const transactions = Map.groupBy(data ?? [], (it) => `${it.state} ${it.producer}`);
   return html`${[...transactions.values()].map(notice)}
     ${error && html`<p class="quiet">Whether a transaction holds the group back is unknown: ${error.message}</p>`}
-    ${unstarted > 0 && html`<p class="quiet">The lag includes all records of ${counted(unstarted, "partition")} in which the members have never committed.</p>`}`;
+    ${unstarted > 0 && html`<p class="quiet">The lag includes all records of ${counted(unstarted, "partition")} in which the members have never committed. The chart does not.</p>`}`;
 }
 
 /** @param {Blocker[]} places */

@@ -31,17 +31,18 @@ const FINDINGS_MAX = 6;
 
 /**
  * `findings` is null for a user who may not describe the cluster.
- * @param {{ status: string, findings: Finding[] | null, restart_advice: string | null, flow: import("../api.js").Query<Finding[]> }} properties
+ * @param {{ status: string, findings: Finding[] | null, restart_advice: string | null, isStale: boolean,
+ *   flow: import("../api.js").Query<Finding[]> }} properties
  */
-export function Verdict({ status, findings, restart_advice, flow }) {
+export function Verdict({ status, findings, restart_advice, isStale, flow }) {
   const all = [...(findings ?? []), ...(flow.error ? [] : (flow.data ?? []))];
-  const [tone, title] = FAILURES[status] ?? headline(all, flow, findings != null);
+  const [tone, title] = FAILURES[status] ?? (isStale ? ["warn", "The present state is unknown"] : headline(all, flow, findings != null));
   const rank = (/** @type {Finding} */ it) => Math.max(1, SEVERITIES.indexOf(it.severity));
   const byRank = (/** @type {Finding[]} */ some) => some.toSorted((a, b) => rank(a) - rank(b));
   const parts = [...Map.groupBy(byRank(all), (it) => it.part)];
   const shown = byRank(parts.flatMap(([part, own]) => (part in PARTS ? own.slice(0, FINDINGS_MAX) : own)));
   return html`<${Notice} tone=${tone} title=${title}>
-    <p class="quiet">${sentence(restart_advice ?? "the details need the right Describe on the cluster")}.</p>
+    ${!isStale && html`<p class="quiet">${sentence(restart_advice ?? "the details need the right Describe on the cluster")}.</p>`}
     ${flow.error && html`<p>${sentence(flow.error.message)}</p>`}
     ${shown.length > 0 && html`<ul>${shown.map(item)}</ul>`}
     ${shown.length < all.length && html`<p class="quiet"><code>ottla cluster health</code> has ${counted(all.length - shown.length, "more finding")}.</p>`}
@@ -55,7 +56,7 @@ export function Verdict({ status, findings, restart_advice, flow }) {
  * @param {boolean} seesAll
  */
 function headline(findings, flow, seesAll) {
-  const troubles = findings.filter((it) => it.severity === "stalled" || it.severity === "late");
+  const troubles = findings.filter((it) => it.severity === "stalled" || it.severity === "late" || it.part === "connectors");
   if (troubles.length > 0) {
     const parts = [...Map.groupBy(troubles, (it) => it.part)].map(([part, own]) => {
       const subjects = new Set(own.map((it) => it.subject));

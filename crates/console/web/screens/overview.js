@@ -1,6 +1,6 @@
 // The first screen: is the cluster well, and what does it do?
 
-import { useQuery } from "../api.js";
+import { useQuery, useStaleSince } from "../api.js";
 import { number, rate } from "../format.js";
 import { Card, Empty, Figures, Heading, html, Loaded, Meter, Session } from "../parts/basics.js";
 import { ChartCard } from "../parts/chart.js";
@@ -15,6 +15,7 @@ export function Overview() {
   const session = useContext(Session);
   const flow = useQuery("flow", {}, { every: 5000 });
   const query = useQuery("overview", {}, { every: 2000 });
+  const isStale = useStaleSince() != null;
   const listed = useQuery(query.data && session.has_controller && "groups");
   const groups = listed.error ? undefined : listed.data;
   const hasAllLags = groups?.every((it) => it.has_whole_lag);
@@ -23,7 +24,7 @@ export function Overview() {
   return html`<${Heading} title="Overview" below=${query.data ? `Cluster ${query.data.cluster_id}` : "\u00a0"} />
     <${OpenListeners} session=${session} />
     <${Loaded} query=${query}>${(cluster) => html`
-      <${Verdict} ...${cluster} flow=${flow} />
+      <${Verdict} ...${cluster} flow=${flow} isStale=${isStale} />
       <${Figures} of=${figures(cluster, groups)} />
       <div class="columns">
         <${ChartCard} title="Records per second" format=${rate} series=${[{ name: "Produced", points: cluster.rate ?? [] }]}

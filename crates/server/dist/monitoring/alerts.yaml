@@ -1,4 +1,5 @@
 # Alerts for Prometheus. They expect one job for each cluster.
+# `ottla cluster health --output json` names the alerts that belong to each of its findings.
 # Put "ottla" into the name of each job. Otherwise the first two alerts stop firing when all nodes have been down for a day.
 groups:
   - name: ottla
@@ -217,6 +218,14 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}."
           description: "Run `ottla group describe`. Delete the group if nobody uses it."
+      - alert: TransactionBlocksConsumers
+        # By default, a transaction that a coordinator knows ends within 15 minutes.
+        expr: ottla_partition_last_stable_offset < kafka_topic_partition_current_offset and changes(ottla_partition_last_stable_offset[5m]) == 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "An open transaction keeps read_committed consumers from reading on in {{ $labels.topic }}-{{ $labels.partition }}."
+          description: "Run `ottla cluster health`, and `ottla txn hanging`."
       - alert: QueueGivesUpTasks
         expr: time() - max by (job, consumergroup, topic) (ottla_share_given_up_timestamp_seconds > 0) < 3600
         labels: {severity: warning}

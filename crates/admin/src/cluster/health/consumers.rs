@@ -132,7 +132,7 @@ fn judge_groups(
     }
     if !unknown.is_empty() {
         let what = format!("the lag of some groups is unknown: {}", some(&unknown));
-        let next = "`ottla group describe GROUP` says why, and `--timeout 60s` gives many groups more time";
+        let next = "`ottla group describe GROUP` says why; many groups need `ottla cluster health --timeout 60s`";
         flow.add(Finding::unknown(Part::Groups, what, next));
     }
     if !groups.is_empty() {

@@ -67,8 +67,9 @@ impl Facts {
             may_restart: replicas::may_restart(self),
         };
         // The others cannot count on these nodes.
-        let unwritable = disks::unwritable(self);
-        (health.may_restart).retain(|id| unwritable.iter().all(|it| it == id));
+        let mut unreliable = disks::unwritable(self);
+        unreliable.extend(&self.reports.silent);
+        (health.may_restart).retain(|id| unreliable.iter().all(|it| it == id));
         // Disks are the cause of most other findings.
         health.add(disks::findings(self));
         health.add(client_state::findings(self));
@@ -274,6 +275,7 @@ mod tests {
         let health = facts.judge();
         let severities = Vec::from_iter(health.findings.iter().map(|it| &*it.severity));
         assert_eq!((&*health.status, severities), (OK, vec![UNKNOWN; 2]));
+        assert!(health.may_restart.is_empty());
         facts.quorum = None;
         let health = facts.judge();
         assert_eq!((&*health.status, health.may_restart), (BROKEN, vec![]));

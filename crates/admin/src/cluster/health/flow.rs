@@ -18,12 +18,12 @@ pub struct Flow {
 impl Flow {
     /// Looks at what the user may see. A part that is refused or slow becomes a finding, and the others go on.
     ///
-    /// Without a controller, a dead broker is not fenced, and each question for all brokers would wait for it.
-    pub async fn ask(admin: &mut Admin<TokioEnv>, has_controller: bool) -> Flow {
+    /// `is_reachable` is false if a broker may be dead and not fenced: each question for all brokers would wait for it.
+    pub async fn ask(admin: &mut Admin<TokioEnv>, is_reachable: bool) -> Flow {
         let mut flow = Flow::default();
-        if !has_controller {
+        if !is_reachable {
             let what = "links, transactions and groups were not checked".to_owned();
-            let next = "that needs an active controller";
+            let next = "look again when a controller is active, and each running broker answers";
             flow.add(Finding::unknown(Part::Groups, what, next));
             return flow;
         }
