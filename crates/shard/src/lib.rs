@@ -49,7 +49,7 @@ pub mod ledger;
 
 pub use self::config::{ReplicaObserver, ShardConfig};
 pub use self::coordinator::{Asked, Question};
-pub use self::diskless::buffer::{Buffer, DisklessStatus};
+pub use self::diskless::buffer::Buffer;
 pub use self::diskless::upload::upload_buffer;
 pub use self::errands::{Errand, Errands, MarkerOrder};
 pub use self::handle::{ByShard, Shards};

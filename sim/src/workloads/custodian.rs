@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use broker::monitor::findings::BucketStatus;
 use client::admin::Resource;
 use client::{Admin, TopicPartition as Place};
 use metadata::custody::{Command, Doubt};
 use metadata::findings::BUCKET;
+use metadata::findings::bucket::BucketStatus;
 use protocol::Str;
 use types::TopicPartition;
 use world::SimEnv;

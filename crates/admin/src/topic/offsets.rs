@@ -45,9 +45,9 @@ impl Partitions {
 }
 
 /// The start or the end of those `partitions` that answer.
-pub async fn offsets<'a>(
+pub async fn offsets(
     admin: &mut Admin<TokioEnv>,
-    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
     place: OffsetSpec,
     isolation: Isolation,
 ) -> BTreeMap<TopicPartition, i64> {
@@ -72,9 +72,9 @@ pub async fn ends_of_old(
     found.collect()
 }
 
-async fn look_up<'a>(
+async fn look_up(
     admin: &mut Admin<TokioEnv>,
-    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
     place: OffsetSpec,
     isolation: Isolation,
 ) -> Vec<(TopicPartition, FoundOffset)> {

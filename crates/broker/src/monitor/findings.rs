@@ -6,8 +6,8 @@
 use env::{Clock, Env};
 use metadata::configs::agreed::Conflict;
 use metadata::findings::{
-    BUCKET, CONNECTIONS, DAMAGED_REPLICAS, DISKS, JOURNAL_TROUBLES, KEPT_RECORDS, OPEN_LISTENERS,
-    OVERRULED_SETTINGS, REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
+    BUCKET, CLIENT_STATE, CONNECTIONS, DAMAGED_REPLICAS, DISKS, JOURNAL_TROUBLES, KEPT_RECORDS,
+    OPEN_LISTENERS, OVERRULED_SETTINGS, REMOTE_BYTES, THROTTLED_CLIENTS, VERSION,
 };
 use metadata::{Image, SecurityProtocol};
 use protocol::Str;
@@ -21,12 +21,8 @@ use crate::config::{address, is_local_host};
 use crate::context::Context;
 use crate::monitor::{self, ReplicaSample};
 
-pub use super::bucket::{BucketStatus, DisklessStatus, StoreRequests};
 pub use super::throttled::ThrottledClient;
-pub use shard::ledger::{ClientState, StateHolder};
 
-/// The node's [`ClientState`].
-pub const CLIENT_STATE: &str = "ottla.client.state";
 /// The node's clock, in milliseconds since 1970.
 pub const TIME: &str = "ottla.time";
 

@@ -43,6 +43,8 @@ use futures_util::future::{FutureExt, join_all, join3};
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use group::{GroupSamples, SampleGroups};
 use metadata::Image;
+use metadata::findings::bucket::BucketStatus;
+use metadata::findings::client_state::ClientState;
 use metadata::findings::{DirTrouble, DiskReport, Trouble};
 use metadata::names::OFFSETS_TOPIC;
 use protocol::ApiKey;
@@ -108,9 +110,9 @@ pub struct Sample {
     pub rejections: Vec<(&'static str, u64)>,
     /// For how long each kind of quota has made connections wait.
     pub throttled: Vec<(&'static str, Duration)>,
-    pub client_state: findings::ClientState,
+    pub client_state: ClientState,
     /// `None` on a node without a bucket.
-    pub bucket: Option<findings::BucketStatus>,
+    pub bucket: Option<BucketStatus>,
     pub links: Vec<protocol::ottla_describe_links_response::LinkReport>,
     /// Whether all shards, coordinators and the quorum task have answered, and no lag is unknown.
     pub is_complete: bool,

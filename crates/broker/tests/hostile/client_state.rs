@@ -1,8 +1,9 @@
 //! Clients that create ever more groups, offsets, producers or transactional ids (docs/operating/client-state.md).
 
 use broker::Limits;
-use broker::monitor::findings::{CLIENT_STATE, ClientState};
 use env::{Clock, Env};
+use metadata::findings::CLIENT_STATE;
+use metadata::findings::client_state::ClientState;
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::join_group_request::JoinGroupRequestProtocol;

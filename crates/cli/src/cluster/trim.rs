@@ -2,18 +2,19 @@
 
 use admin::cluster::findings::Findings;
 use admin::cluster::health::client_state::{BUDGET, usage};
-use admin::cluster::health::moved::ClientState;
 use admin::confirm::Consent;
 use admin::connect::Deadline;
 use admin::exit::{Exit, Failure};
 use admin::output::{self, Output, lines, rows, tell};
 use admin::when;
 use anyhow::Result;
-use broker::monitor::findings::{CLIENT_STATE, TIME};
+use broker::monitor::findings::TIME;
 use clap::Args;
 use client::Admin;
 use client::admin::{ClusterDescription, ConfigChange, Resource, ResourceKind};
 use env_tokio::TokioEnv;
+use metadata::findings::CLIENT_STATE;
+use metadata::findings::client_state::ClientState;
 use protocol::Str;
 
 use super::Waiting;

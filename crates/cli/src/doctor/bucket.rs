@@ -6,11 +6,11 @@ use admin::cluster::findings::Findings;
 use admin::output::some;
 use admin::progress::bytes;
 use anyhow::Result;
-use broker::monitor::findings::BucketStatus;
 use client::admin::Resource;
 use client::{Admin, Topic};
 use env_tokio::TokioEnv;
 use metadata::findings::BUCKET;
+use metadata::findings::bucket::BucketStatus;
 use protocol::Str;
 
 use super::Checks;

@@ -9,13 +9,13 @@ use admin::exit::{Exit, Failure, Tally};
 use admin::output::{self, Output, counted, rows, some, tell};
 use admin::topic;
 use anyhow::{Result, bail};
-use broker::monitor::findings::BucketStatus;
 use clap::Args;
 use client::Isolation::{ReadCommitted, ReadUncommitted};
 use client::admin::Resource;
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
 use metadata::custody::{Command, Doubt};
+use metadata::findings::bucket::BucketStatus;
 use protocol::Str;
 use tokio::time::Instant;
 

@@ -15,13 +15,6 @@ const FEATURE: &str = "ottla.links.version";
 
 #[doc(hidden)]
 impl<E: Env> Admin<E> {
-    /// Whether the cluster has ever had a link. `None` if the broker knows no links.
-    pub async fn has_had_links(&mut self) -> Result<Option<bool>> {
-        let versions = self.api_versions().await?;
-        let is_used = versions.features().get(FEATURE).is_some_and(|it| *it > 0);
-        Ok(versions.supports_feature(FEATURE).then_some(is_used))
-    }
-
     /// It is tried once. To repeat it does no harm.
     pub async fn alter_link(
         &mut self,

@@ -85,7 +85,7 @@ fn lags_of<'a>(reading: &'a Reading, ends: &BTreeMap<TopicPartition, Ends>) -> L
     lags
 }
 
-/// Gives the description of a group the lags of the [`list`]. A sum that would leave out a partition becomes null.
+/// Gives the description of a group the lags of the [`list()`]. A sum that would leave out a partition becomes null.
 pub(super) fn complete(group: &DescribedGroup, answer: &mut Value) {
     let is_unstarted = |it: &GroupPartition| it.committed.is_none() && it.member.is_some();
     let mut total = Some(0_i64);

@@ -1,7 +1,7 @@
 //! Metrics of the bucket, on nodes that have one.
 
-use broker::monitor::findings::{BucketStatus, StoreRequests};
 use metadata::custody::Doubt;
+use metadata::findings::bucket::{BucketStatus, StoreRequests};
 
 use text::prometheus::{Labels, Text};
 

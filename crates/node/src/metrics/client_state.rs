@@ -1,6 +1,6 @@
 //! Metrics of the budget for the state that clients create.
 
-use broker::monitor::findings::ClientState;
+use metadata::findings::client_state::ClientState;
 use text::prometheus::{Labels, Text};
 
 pub(super) fn write(text: &mut Text, state: &ClientState) {

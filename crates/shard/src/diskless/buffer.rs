@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use env::{Either, Entropy, Env, race, watch};
 use flow::permit::FairSemaphore;
 use flow::wait::until;
+use metadata::findings::bucket::DisklessStatus;
 use metadata::{DisklessConfig, Image};
 use rand_core::Rng;
 use tier::format::trailer::{Receipt, Trailer};
@@ -63,26 +64,6 @@ pub(super) struct State {
     /// It goes with the next object.
     receipt: Option<(Receipt, oneshot::Sender<()>)>,
     pub status: DisklessStatus,
-}
-
-/// The node's part in diskless topics. Counts are since its start.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[non_exhaustive]
-pub struct DisklessStatus {
-    /// The memory of the batches that wait for their upload.
-    pub buffer_bytes: u64,
-    /// The shared objects that were uploaded, and their size.
-    pub objects: u64,
-    pub object_bytes: u64,
-    /// Batches that got `KAFKA_STORAGE_ERROR`, because the bucket was down or too slow.
-    pub refused_batches: u64,
-    /// Batches that went through the disks instead (`ottla.diskless.fallback`).
-    pub fallback_batches: u64,
-    /// Why the bucket counts as down, if it does.
-    pub failure: Option<String>,
-    /// The partition with the lowest floor of the cluster, as `TOPIC_ID:PARTITION`, and for how many
-    /// milliseconds that floor has kept shared objects from being deleted.
-    pub floor_holder: Option<(String, u64)>,
 }
 
 impl Buffer {

@@ -29,7 +29,6 @@ pub(crate) use self::coordinators::Seat;
 pub use self::holders::Client;
 use self::holders::{Holder, Holders};
 use self::report::Reminders;
-pub use self::report::{ClientState, StateHolder};
 pub use self::rules::Wanted;
 
 /// A kind of state. The first three are those of the coordinators.

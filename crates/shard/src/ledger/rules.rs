@@ -13,6 +13,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use metadata::findings::client_state::reserve_from;
 use state_machine::Need;
 use types::Mono;
 
@@ -48,11 +49,6 @@ impl Wanted {
             taken_bytes: 0,
         }
     }
-}
-
-/// Where the reserve begins.
-pub(super) fn reserve_from(budget: usize) -> usize {
-    budget / 4 * 3
 }
 
 impl Ledger {

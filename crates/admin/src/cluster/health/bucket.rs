@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use client::Topic;
 use metadata::custody::Doubt;
+use metadata::findings::bucket::BucketStatus;
 
-use super::moved::BucketStatus;
 use super::{Facts, Finding, Kind, LATE, RISK, STALLED};
 use crate::progress::bytes;
 

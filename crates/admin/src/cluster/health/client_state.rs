@@ -1,6 +1,7 @@
 //! Finds the nodes that are near their budget for groups, producers and transactional ids.
 
-use super::moved::ClientState;
+use metadata::findings::client_state::ClientState;
+
 use super::{BROKEN, DEGRADED, Facts, Finding, Kind, RISK};
 use crate::output::counted;
 use crate::progress::bytes;

@@ -95,11 +95,14 @@ impl Logs {
         readings: &BTreeMap<String, Reading>,
         partitions: &Partitions,
     ) -> Logs {
-        let mut logs = reading::ends(admin, readings, partitions).await;
+        let logs = reading::ends(admin, readings, partitions).await;
         let ends = BTreeMap::from_iter(logs.iter().map(|(at, it)| (at.clone(), it.end)));
         let due = ends_of_old(admin, &ends, BEHIND_MINUTES * 60_000).await;
-        logs.retain(|at, log| due.get(at).map(|end| log.end = *end).is_some());
-        Logs(logs)
+        let logs = due.into_iter().map(|(at, end)| {
+            let start = logs[&at].start;
+            (at, Ends { start, end })
+        });
+        Logs(logs.collect())
     }
 }
 

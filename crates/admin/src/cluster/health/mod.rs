@@ -29,7 +29,6 @@ mod flow;
 mod connectors;
 mod consumers;
 mod links;
-pub mod moved;
 
 use crate::output::rows;
 

@@ -6,15 +6,17 @@ use std::time::Duration;
 use client::admin::{ClusterDescription, ResourceKind};
 use client::{Admin, Repeat, Topic, Topics};
 use env_tokio::TokioEnv;
+use metadata::findings::bucket::BucketStatus;
+use metadata::findings::client_state::ClientState;
 use metadata::findings::{
-    BUCKET, DAMAGED_REPLICAS, DISKS, DiskReport, JOURNAL_TROUBLES, KEPT_RECORDS, OPEN_LISTENERS,
+    BUCKET, CLIENT_STATE, DAMAGED_REPLICAS, DISKS, DiskReport, JOURNAL_TROUBLES, KEPT_RECORDS,
+    OPEN_LISTENERS,
 };
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::{DescribeConfigsRequest, Str};
 use security::acl::Operation;
 use types::Mono;
 
-use super::moved::{BucketStatus, CLIENT_STATE, ClientState};
 use crate::cluster::findings::Findings;
 use crate::cluster::{DRAINED, if_answered_within, may};
 

@@ -1,6 +1,9 @@
 //! The keys of the read-only settings in which a broker reports about itself.
 //!
-//! `broker::monitor::findings` computes the values, and has the types of most that are JSON.
+//! `broker::monitor::findings` computes the values, and has the types that the health of a cluster does not need.
+
+pub mod bucket;
+pub mod client_state;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +19,8 @@ pub const DAMAGED_REPLICAS: &str = "ottla.replicas.damaged";
 pub const KEPT_RECORDS: &str = "ottla.log.dirs.kept.records";
 /// What is wrong with the journals. It is a JSON array of pairs: what, and what to do.
 pub const JOURNAL_TROUBLES: &str = "ottla.journals.troubles";
+/// The node's [`client_state::ClientState`].
+pub const CLIENT_STATE: &str = "ottla.client.state";
 /// The version of the program.
 pub const VERSION: &str = "ottla.version";
 /// The connections of each listener.
