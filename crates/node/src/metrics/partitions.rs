@@ -155,6 +155,11 @@ fn write_states(text: &mut Text, rows: &[(Labels, &Partition)]) {
     )
     .of_known(rows, |it| Some(it.log?.latest?.0));
     text.gauge(
+        "ottla_partition_last_stable_offset",
+        "The first offset of the oldest open transaction, or else the high watermark.",
+    )
+    .of_known(rows, |it| Some(it.log?.stable?.0));
+    text.gauge(
         "kafka_topic_partition_oldest_offset",
         "The start of the log.",
     )

@@ -19,6 +19,8 @@ pub struct LogSample {
     pub log_start: Offset,
     /// The high watermark, if the replica leads and knows it.
     pub latest: Option<NextOffset>,
+    /// The last stable offset, under the same condition.
+    pub stable: Option<NextOffset>,
     pub is_damaged: bool,
     /// Only the leader of a tiered partition has it.
     pub tier: Option<TierSample>,
@@ -60,6 +62,9 @@ fn sample<E: Env>(slot: &Slot<E>) -> Option<ReplicaSample> {
                 log_start: hosted.partition.state.log_start(),
                 latest: replica
                     .latest_offset(partition::Isolation::HighWatermark, None)
+                    .ok(),
+                stable: replica
+                    .latest_offset(partition::Isolation::LastStable, None)
                     .ok(),
                 is_damaged: !log.faulty().is_empty()
                     || log.lost_producers().is_some()
