@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { actions } from "./actions.js";
 import { connectors } from "./connectors.js";
+import { health, outages } from "./health.js";
 import { links } from "./links.js";
 import { produce } from "./produce.js";
 import { rights } from "./rights.js";
@@ -13,7 +14,7 @@ import { screens } from "./screens.js";
 import { search } from "./search.js";
 import { MODULES, Site, WORK } from "./site.js";
 
-const PARTS = { screens, actions, rights, search, produce, schemas, connectors, links, scale };
+const PARTS = { screens, actions, rights, search, produce, schemas, connectors, health, outages, links, scale };
 const counts = { ok: 0, FAILED: 0 };
 
 function say(word, name, detail) {

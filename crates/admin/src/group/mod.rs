@@ -4,6 +4,7 @@ pub mod change;
 pub mod delete;
 pub mod lag;
 pub mod list;
+pub mod reading;
 pub mod share;
 pub mod show;
 

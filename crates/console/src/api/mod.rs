@@ -6,6 +6,7 @@ mod access;
 mod cluster;
 mod connectors;
 mod groups;
+mod lags;
 mod letters;
 mod names;
 mod plan;
@@ -60,6 +61,7 @@ pub(super) async fn answer(name: &str, is_post: bool, call: Call<'_>) -> Answer 
 async fn read(name: &str, call: Call<'_>) -> Answer {
     match name {
         "overview" => cluster::overview(call).await,
+        "flow" => cluster::flow(call).await,
         "nodes" => cluster::nodes(call).await,
         "disks" => cluster::disks(call).await,
         "names" => cluster::names(call).await,
@@ -76,7 +78,8 @@ async fn read(name: &str, call: Call<'_>) -> Answer {
         "subject" => schemas::show(call).await,
         "connectors" => connectors::list(call).await,
         "links" => cluster::links(call).await,
-        "groups" => groups::list(call).await,
+        "groups" => lags::list(call).await,
+        "groups/blockers" => lags::blockers(call).await,
         "group" => groups::show(call).await,
         "group/plan" => groups::plan_seek(call).await,
         "group/delete/plan" => groups::plan_delete(call).await,

@@ -3,6 +3,7 @@
 import { useQuery } from "../api.js";
 import { capital, counted, number } from "../format.js";
 import { Card, Empty, Figures, Heading, html, Loaded } from "../parts/basics.js";
+import { Blockers } from "../parts/blockers.js";
 import { ChartCard } from "../parts/chart.js";
 import { Opens } from "../parts/dialog.js";
 import { numbers, Table } from "../parts/table.js";
@@ -27,6 +28,7 @@ export function Group({ name }) {
     <//>
     <${Loaded} query=${query}>${() => html`
       ${isShare && html`<${Warnings} ...${group} />`}
+      <${Blockers} ...${group} />
       <${Figures} of=${[
         ["Lag", number(group.lag), { note: "records" }],
         ...(isShare ? [["In flight", number(records(group.in_flight)), { note: "records" }]] : []),
