@@ -104,7 +104,7 @@ fn search(scenario: &Scenario) -> bool {
         states,
         depth,
         verdict,
-    } = scenario.run();
+    } = scenario.run_for_shortest();
     let result = match (&verdict, scenario.walks) {
         (Verdict::Clean, None) => "clean, all states".into(),
         (Verdict::Clean, Some(walks)) => format!("clean, {walks} random runs"),

@@ -45,13 +45,22 @@ pub struct Outcome {
 
 /// Visits all states breadth first, so the way to a broken property is short.
 /// Without a limit it goes depth first, which needs less memory, and uses all cores.
-pub(crate) fn check<M>(model: M, words: &Words<M>, has_limit: bool) -> Outcome
+pub(crate) fn check<M>(
+    model: M,
+    words: &Words<M>,
+    has_limit: bool,
+    depth_max: Option<usize>,
+) -> Outcome
 where
     M: Model + Send + Sync + 'static,
     M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
     M::Action: Clone + PartialEq + Debug + Send + Sync,
 {
-    let builder = model.checker().finish_when(HasDiscoveries::AnyFailures);
+    let mut builder = model.checker().finish_when(HasDiscoveries::AnyFailures);
+    if let Some(steps) = depth_max {
+        // The start has depth 1, and states at this depth are left out.
+        builder = builder.target_max_depth(steps + 2);
+    }
     if has_limit || !ALL_SEARCHES {
         judge(
             &builder.target_state_count(STEPS_MAX).spawn_bfs().join(),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use stateright::Model;
 
-use crate::run::{ALL_SEARCHES, Outcome, check, walk};
+use crate::run::{ALL_SEARCHES, Outcome, Verdict, check, take_panic, walk};
 use crate::transcript::{Running, SCENARIO, Told, Transcript, Words, tell};
 
 /// What the crate of a model offers. Those of several crates can be collected.
@@ -132,7 +132,24 @@ impl Scenario {
     /// Searches until a property is broken, or to the end.
     #[must_use]
     pub fn run(&self) -> Outcome {
-        self.model.run(self.walks, self.has_limit)
+        self.model.run(self.walks, self.has_limit, None)
+    }
+
+    /// Like [`Scenario::run`], but with a shortest counterexample. stateright reports the last one that it has met in
+    /// a block of states, so this searches again with fewer steps.
+    #[must_use]
+    pub fn run_for_shortest(&self) -> Outcome {
+        let mut outcome = self.run();
+        while let Verdict::Broken { script, .. } = &outcome.verdict
+            && let Some(fewer) = script.lines().count().checked_sub(1)
+            && self.walks.is_none()
+            && self.has_limit
+            && let shorter @ Verdict::Broken { .. } =
+                self.model.run(None, true, Some(fewer)).verdict
+        {
+            outcome.verdict = shorter;
+        }
+        outcome
     }
 
     /// Takes the steps in `script` from the start of this scenario.
@@ -141,7 +158,7 @@ impl Scenario {
         self.model.tell(script)
     }
 
-    /// The story for the script of a [`Verdict`](crate::Verdict).
+    /// The story for the script of a [`Verdict`].
     #[must_use]
     pub fn counterexample(&self, script: &str) -> String {
         self.tell(&format!("{SCENARIO}{}\n{script}", self.name))
@@ -182,7 +199,7 @@ where
 /// A model of any type.
 trait Subject {
     fn bounds(&self) -> String;
-    fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome;
+    fn run(&self, walks: Option<u64>, has_limit: bool, depth_max: Option<usize>) -> Outcome;
     fn tell(&self, script: &str) -> Transcript;
     fn explore(&self, address: &str);
 }
@@ -198,14 +215,16 @@ impl<M: Checkable> Subject for Worded<M> {
         self.model.to_string()
     }
 
-    fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome {
+    fn run(&self, walks: Option<u64>, has_limit: bool, depth_max: Option<usize>) -> Outcome {
         match walks {
             Some(walks) => walk(&self.model, &self.words, walks),
-            None => check(self.model.clone(), &self.words, has_limit),
+            None => check(self.model.clone(), &self.words, has_limit, depth_max),
         }
     }
 
     fn tell(&self, script: &str) -> Transcript {
+        // A search may have left one behind.
+        take_panic();
         tell(&mut Running::new(&self.unbounded, &self.words), script)
     }
 

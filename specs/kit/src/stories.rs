@@ -127,7 +127,7 @@ mod tests {
         let models =
             |stops_at| Models::new("", [vec![Scenario::told("counter", Counter { stops_at })]]);
         let (wrong, fixed) = (models(9), models(2));
-        let Verdict::Broken { script, .. } = wrong.scenarios[0].run().verdict else {
+        let Verdict::Broken { script, .. } = wrong.scenarios[0].run_for_shortest().verdict else {
             panic!("the search misses the bug");
         };
         let text = wrong.scenarios[0].counterexample(&script);

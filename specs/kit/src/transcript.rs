@@ -139,8 +139,6 @@ impl<M: Model> Run for Running<'_, M> {
 /// Takes the steps of `script`, and writes the states between them. After a failure it only copies the steps.
 pub(crate) fn tell(run: &mut dyn Run, script: &str) -> Transcript {
     let (mut told, mut before) = (Transcript::default(), run.show());
-    // A search may have left one behind.
-    take_panic();
     for line in script.lines().filter(|it| !it.starts_with(' ')) {
         told.line("", line);
         if line.is_empty() || line.starts_with('#') || told.failure.is_some() {
