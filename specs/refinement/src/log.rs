@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The end of a log, and the epoch of its last record.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Tip {
     pub epoch: Option<i32>,
     pub end: i64,
@@ -18,7 +18,7 @@ impl fmt::Debug for Tip {
     }
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(crate) struct Log {
     pub start: i64,
     pub end: i64,
@@ -49,6 +49,11 @@ impl Log {
             Some(epoch) if tip.end > self.first() => self.end_of(epoch) >= Some(tip.end),
             _ => tip.end <= self.end,
         }
+    }
+
+    /// Whether the record before `tip.end` has that epoch here. An epoch that starts later does not count.
+    pub fn has_record(&self, tip: Tip) -> bool {
+        self.contains(tip) && (tip.end <= self.first() || self.tip_at(tip.end) == tip)
     }
 
     /// The last record that both logs have, as the tip of their common prefix.

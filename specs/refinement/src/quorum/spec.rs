@@ -1,4 +1,7 @@
 //! The abstract state of the quorum, and the actions that may change it.
+//!
+//! `specs/guards` compiles this file too, and removes each guard in turn. A guard that it cannot show to be needed
+//! says why.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +9,7 @@ use std::fmt;
 use crate::log::{Log, Tip};
 
 /// A node and its directory. A node with a new disk is another replica.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Key(pub i32, pub [u8; 16]);
 
 impl fmt::Debug for Key {
@@ -23,26 +26,26 @@ impl fmt::Debug for Key {
 pub(super) type Ballot = (i32, Option<Key>);
 
 /// The state of all replicas of the metadata log.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub struct Quorum {
     pub(super) replicas: BTreeMap<Key, Replica>,
     /// By epoch. They stand in for the messages: a replica may learn what was true at some time.
-    terms: BTreeMap<i32, Term>,
+    pub(super) terms: BTreeMap<i32, Term>,
 }
 
 /// What has happened in one epoch.
-#[derive(Clone, Debug, Default)]
-struct Term {
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub(super) struct Term {
     /// The durable vote of each voter.
-    votes: BTreeMap<Key, Key>,
-    leader: Option<Key>,
-    log: Log,
-    high_watermark: i64,
+    pub votes: BTreeMap<Key, Key>,
+    pub leader: Option<Key>,
+    pub log: Log,
+    pub high_watermark: i64,
     /// The highest offset that each replica has fetched from.
-    fetched: BTreeMap<Key, i64>,
+    pub fetched: BTreeMap<Key, i64>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Role {
     /// It knows no leader, runs a pre-vote, or has stopped.
     #[default]
@@ -54,7 +57,7 @@ pub(super) enum Role {
     Leader,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct Replica {
     pub role: Role,
     pub epoch: i32,
@@ -227,6 +230,7 @@ impl Quorum {
                 .votes
                 .entry(me)
                 .or_insert(candidate);
+            // Implied: a replica votes once while it runs, and a durable vote stays.
             guard!(
                 first == candidate,
                 "a voter must vote once in epoch {epoch}, and it has voted for {first:?}"
@@ -250,6 +254,7 @@ impl Quorum {
         let term = self.terms.entry(it.epoch).or_default();
         match *action {
             Action::LearnEpoch(epoch) => {
+                guard!(epoch > it.epoch, "the epoch must rise from {}", it.epoch);
                 (it.role, it.epoch, it.vote) = (Role::Unattached, epoch, None)
             }
             Action::Vote { candidate, asked } => it.vote_for(me, candidate, asked)?,
@@ -259,6 +264,11 @@ impl Quorum {
                 it.durable = to;
             }
             Action::Found { ref voters } => {
+                guard!(
+                    it.latest_voters().is_empty(),
+                    "the founder must know no voters"
+                );
+                // Beyond the search: it starts with known voters. The model M4 checks the founding.
                 guard!(
                     it.log.end == 0 || voters.len() == 1,
                     "the founder's log must be empty, unless it is alone"
@@ -325,6 +335,7 @@ impl Quorum {
                     "the replica must follow in that epoch, and it is in {}",
                     it.epoch
                 );
+                // Implied: the guards of Copy and Truncate look at the present log.
                 guard!(
                     from == it.log.tip(),
                     "the answer must be for the present end of the log: {:?}",
@@ -345,7 +356,7 @@ impl Quorum {
                 );
                 it.log.append(epoch, base, next);
                 guard!(
-                    term.log.contains(it.log.tip()),
+                    term.log.has_record(it.log.tip()),
                     "the leader must have the batch, and it has {}",
                     term.log
                 );
@@ -354,6 +365,7 @@ impl Quorum {
             }
             Action::Truncate { to } => it.truncate(to, term)?,
             Action::LearnCommit { to } => {
+                // Only for progress: a lower high watermark is still true.
                 guard!(
                     to > it.high_watermark,
                     "the high watermark must rise from {}",
@@ -373,11 +385,18 @@ impl Quorum {
                 it.high_watermark = to;
             }
             Action::InstallSnapshot { at, ref voters } => {
+                // Beyond the search: it ends at a snapshot, and the harm comes when that leader appends after it.
                 guard!(it.role != Role::Leader, "the replica must not lead");
+                // Implied: the log has such a snapshot, so the next guard allows it only if no record goes.
                 guard!(
                     at.end > it.high_watermark,
                     "the snapshot must be after the high watermark {}",
                     it.high_watermark
+                );
+                guard!(
+                    at.end >= it.log.end || !it.log.contains(at),
+                    "the log must not have the snapshot's records and more, and it has {}",
+                    it.log
                 );
                 it.log = Log::new(
                     0,
@@ -405,11 +424,13 @@ impl Replica {
     fn vote_for(&mut self, me: Key, candidate: Key, asked: Option<VoteRequest>) -> Guarded {
         let asked =
             asked.filter(|it| (it.epoch, it.candidate, it.voter) == (self.epoch, candidate, me));
+        // Implied: without a request, no log is as complete as the third guard demands.
         guard!(
             asked.is_some(),
             "the candidate must have asked {me:?} for a vote in epoch {}",
             self.epoch
         );
+        // Implied: a vote counts when it is durable, and a second one must not become so.
         guard!(
             self.vote.is_none(),
             "a voter must vote once in an epoch, and it has voted for {:?}",
@@ -428,6 +449,8 @@ impl Replica {
     fn campaign(&mut self, me: Key) -> Guarded {
         // A voter whose removal is not committed may have the longest log.
         let mut sets = self.voters.iter().rev().take(2);
+        // Only for progress: whoever a majority of the voters elects has all committed records, but others may not
+        // know it.
         guard!(
             sets.any(|(_, it)| it.contains(&me)),
             "the replica must be a voter, or be removed by the last change. The voters are {:?}",
@@ -450,6 +473,7 @@ impl Replica {
             self.latest_voters(),
             term.votes
         );
+        // Implied: two majorities of an epoch share a voter, and a leader does not become its candidate again.
         guard!(
             term.leader.is_none(),
             "epoch {} must have one leader, and {:?} has led it",
@@ -492,6 +516,8 @@ impl Replica {
     }
 
     fn commit(&mut self, me: Key, to: i64, term: &mut Term) -> Guarded {
+        guard!(self.role == Role::Leader, "only a leader may commit");
+        // Only for progress: a lower high watermark is still true.
         guard!(
             to > self.high_watermark,
             "the high watermark must rise from {}",
@@ -514,6 +540,7 @@ impl Replica {
     }
 
     fn truncate(&mut self, to: i64, term: &Term) -> Guarded {
+        // Implied: the leader has these records too, so the next guard keeps them.
         guard!(
             to >= self.high_watermark,
             "the replica must keep what is committed, up to {}",

@@ -137,6 +137,14 @@ impl Replication {
         {
             self.reveal(decision);
         }
+        let takes_role = matches!(
+            received,
+            Some(Action::BecomeLeader(_) | Action::BecomeFollower { .. })
+        );
+        let epochs = Some((after.leader_epoch, after.partition_epoch));
+        if takes_role && epochs < self.replicas[&me].last_role && environment(Fault::HideDecision) {
+            self.forget_role(me);
+        }
         let mut act = |action| {
             self.apply(me, &action)
                 .map_err(|guard| Refusal::of(&action, guard))

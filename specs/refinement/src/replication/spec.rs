@@ -1,4 +1,7 @@
 //! The abstract state of a partition, and the actions that may change it.
+//!
+//! `specs/guards` compiles this file too, and removes each guard in turn. A guard that it cannot show to be needed
+//! says why.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +10,18 @@ use crate::log::{Log, Tip};
 pub(super) type Node = i32;
 
 /// The state of one partition in the whole cluster.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub struct Replication {
     /// What the controller has decided, by partition epoch.
     pub(super) decisions: BTreeMap<i32, Decision>,
     /// The replicas that a leader has proposed for the ISR, each with its partition epoch.
-    proposed: Vec<(i32, Node)>,
+    pub(super) proposed: Vec<(i32, Node)>,
     pub(super) replicas: BTreeMap<Node, Replica>,
     /// By leader epoch. They stand in for the messages: a replica may learn what was true at some time.
-    terms: BTreeMap<i32, Term>,
+    pub(super) terms: BTreeMap<i32, Term>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct Decision {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
@@ -36,18 +39,18 @@ pub(super) struct Decision {
 }
 
 /// What has happened in one leader epoch.
-#[derive(Clone, Debug, Default)]
-struct Term {
-    leader: Option<Node>,
-    log: Log,
-    high_watermark: i64,
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub(super) struct Term {
+    pub leader: Option<Node>,
+    pub log: Log,
+    pub high_watermark: i64,
     /// The highest offset that each follower has fetched from.
-    fetched: BTreeMap<Node, i64>,
+    pub fetched: BTreeMap<Node, i64>,
     /// Whether the leader has got a fetch of one of its replicas, or somebody has copied from it.
-    is_shared: bool,
+    pub is_shared: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Role {
     #[default]
     Idle,
@@ -57,7 +60,7 @@ pub(super) enum Role {
     Ended,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct Replica {
     pub role: Role,
     pub leader_epoch: i32,
@@ -69,6 +72,8 @@ pub(super) struct Replica {
     pub rules: Rules,
     /// The end of the records that the next opened log must have.
     pub owed: i64,
+    /// The leader epoch and partition epoch of its last role. Like `joining`, it outlasts the process.
+    pub last_role: Option<(i32, i32)>,
     /// As a leader: the decision that it acts on.
     pub decision: Decision,
     /// As a leader: its log end when the epoch began.
@@ -81,7 +86,7 @@ pub(super) struct Replica {
     pub agreed: Option<i64>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
 pub(super) struct Rules {
     pub needs_sync: bool,
     pub min_isr: usize,
@@ -194,7 +199,9 @@ impl Replication {
 
     /// The action Open: a replica begins with what is on its disk. Its memory is gone.
     pub(super) fn open(&mut self, me: Node, new: &Replica) -> Guarded {
+        let mut new = new.clone();
         if let Some(old) = self.replicas.get(&me) {
+            (new.last_role, new.joining) = (old.last_role, old.joining);
             let owed = old.log.tip_at(old.owed);
             guard!(
                 owed.epoch.is_none() || new.log.contains(owed),
@@ -209,7 +216,7 @@ impl Replication {
                 new.high_watermark
             );
         }
-        self.replicas.insert(me, new.clone());
+        self.replicas.insert(me, new);
         Ok(())
     }
 
@@ -229,6 +236,13 @@ impl Replication {
     /// The fault `HideDecision`. A controller that has lost metadata uses its epochs again.
     pub(super) fn reveal(&mut self, decision: &Decision) {
         (self.decisions).insert(decision.partition_epoch, decision.clone());
+    }
+
+    /// The same fault: a replica can get metadata that are older than its last role.
+    pub(super) fn forget_role(&mut self, me: Node) {
+        if let Some(it) = self.replicas.get_mut(&me) {
+            (it.last_role, it.joining) = (None, None);
+        }
     }
 
     pub(super) fn has_decided(&self, decision: &Decision) -> bool {
@@ -262,12 +276,15 @@ impl Replication {
                 leader_epoch,
                 partition_epoch,
             } => {
+                it.take_role((leader_epoch, partition_epoch))?;
+                it.joining = None;
                 it.agreed = it.agreed.filter(|_| leader_epoch == it.leader_epoch);
                 (it.role, it.leader_epoch, it.partition_epoch) =
                     (Role::Follower, leader_epoch, partition_epoch);
             }
             Action::Stop(role) => it.role = role,
             Action::Write { to, confirmed } => {
+                // Beyond the search: written records count only in a topic that does not sync.
                 guard!(
                     to <= confirmed,
                     "the disk must have written this log so far"
@@ -305,6 +322,7 @@ impl Replication {
             }
 
             Action::Append { epoch, base, next } => {
+                guard!(it.role == Role::Leader, "only a leader may append");
                 guard!(
                     (epoch, base) == (it.leader_epoch, it.log.end),
                     "a leader must append in its epoch {} at its end {}",
@@ -365,6 +383,7 @@ impl Replication {
                 it.high_watermark = to;
             }
             Action::ServeConsumers => {
+                // Beyond the search: only an unclean election makes a follower's committed records wrong.
                 guard!(
                     it.agreed.is_some(),
                     "the leader of epoch {epoch} must have agreed with the follower's log"
@@ -385,8 +404,25 @@ impl Replica {
         }
     }
 
+    fn take_role(&mut self, epochs: (i32, i32)) -> Guarded {
+        guard!(
+            Some(epochs) >= self.last_role,
+            "a replica must not go back behind the epochs {:?} of its last role",
+            self.last_role
+        );
+        guard!(
+            Some(epochs) != self.last_role || self.joining.is_none(),
+            "a leader that has proposed {:?} must not begin that partition epoch again",
+            self.joining
+        );
+        self.last_role = Some(epochs);
+        Ok(())
+    }
+
     fn become_leader(&mut self, me: Node, decision: &Decision, term: &mut Term) -> Guarded {
+        self.take_role((decision.leader_epoch, decision.partition_epoch))?;
         if self.role != Role::Leader || decision.leader_epoch != self.leader_epoch {
+            // Implied: the controller raises the leader epoch with each other leader.
             guard!(
                 term.leader.is_none_or(|it| it == me),
                 "an epoch must have one leader, and node {:?} has led this one",
@@ -428,11 +464,14 @@ impl Replica {
     fn propose_isr(&mut self, me: Node, staying: &[Node], joining: Option<Node>) -> Guarded {
         let Decision { isr, replicas, .. } = &self.decision;
         guard!(self.role == Role::Leader, "the replica must be the leader");
+        // Implied: the controller may drop any member, and its own guards decide who leads and who is new.
         guard!(
             staying.contains(&me) && staying.iter().all(|it| isr.contains(it)),
             "the leader must stay, and only members of the ISR {isr:?}"
         );
         let Some(node) = joining else { return Ok(()) };
+        // Only for progress: another broker that has caught up has all records too, but it will not go on
+        // fetching.
         guard!(
             replicas.contains(&node),
             "the new member must be one of the replicas {replicas:?}"
@@ -463,6 +502,7 @@ impl Replica {
             replication_factor,
             ..
         } = &self.decision;
+        guard!(self.role == Role::Leader, "only a leader may commit");
         guard!(
             to > self.high_watermark,
             "the high watermark must rise from {}",
@@ -492,6 +532,7 @@ impl Replica {
     }
 
     fn send_fetch(&self, me: Node, epoch: i32, from: Tip, held: i64, term: &mut Term) -> Guarded {
+        // Implied: a claim counts for the epoch that the replica is in, and a leader takes only those of its own.
         guard!(
             self.role == Role::Follower && epoch == self.leader_epoch,
             "the replica must follow in this epoch"
@@ -527,7 +568,7 @@ impl Replica {
             end: next,
         };
         guard!(
-            term.log.contains(tip),
+            term.log.has_record(tip),
             "the leader must have the batch, and it has {}",
             term.log
         );
@@ -537,12 +578,20 @@ impl Replica {
 
     /// The host cuts the log, and opens it again.
     fn truncate(&mut self, to: Option<i64>, asked_in: Option<i32>, term: &Term) -> Guarded {
+        // Implied: whatever has caused the cut, the replica must keep what its present epoch's leader has.
         guard!(
             self.role == Role::Follower && asked_in == Some(self.leader_epoch),
             "the follower must have an answer from its epoch {}",
             self.leader_epoch
         );
+        guard!(
+            term.leader.is_some(),
+            "a leader must have begun epoch {}",
+            self.leader_epoch
+        );
         let common = self.log.common(&term.log);
+        // Implied: the log that is opened next must have the synced part of these records, and only that was
+        // claimed.
         guard!(
             to >= common.map(|it| it.end),
             "the follower must keep what the leader has, too. It has {}; the leader has {}",
