@@ -13,5 +13,6 @@ pub fn models() -> kit::Models {
         ottla_specs_shares::models(),
         ottla_specs_storage::models(),
         ottla_specs_metadata::models(),
+        ottla_specs_guards::models(),
     ])
 }

@@ -4,5 +4,5 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    kit::main(ottla_specs::models)
+    ottla_specs_guards::main(ottla_specs::models)
 }

@@ -12,6 +12,8 @@ fn small_scenarios_are_clean() {
         "m14-sweeps",
         "m15-rises",
         "m16-promotion",
+        "spec-isr-alone",
+        "spec-quorum-small",
     ] {
         let scenario = all.iter().find(|it| it.name == name).expect("it exists");
         assert_eq!(scenario.run().verdict, Verdict::Clean, "{name}");
@@ -26,5 +28,22 @@ fn each_story_goes_as_it_is_saved() {
         if let Err(problem) = models.check_story(&path, false) {
             panic!("{}: {problem}", path.display());
         }
+    }
+}
+
+#[test]
+fn a_specification_without_a_needed_guard_loses_a_record() {
+    for text in [
+        "node {node} is in the ISR or proposed",
+        "must have synced the records",
+    ] {
+        let mut removals = ottla_specs_guards::removals().into_iter();
+        let removal = removals
+            .find(|it| it.name().contains(text))
+            .expect("it exists");
+        assert!(
+            removal.check().unwrap().contains("every committed record"),
+            "{text}"
+        );
     }
 }

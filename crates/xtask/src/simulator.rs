@@ -49,10 +49,16 @@ pub(crate) fn run(root: &Path, args: &[&str]) -> Result<()> {
     command(root, &built(root, "ottla-sim")?.to_string_lossy(), args)
 }
 
-/// Checks that the models find nothing in the cores.
+/// Checks that the models find nothing in the cores and in the specifications.
 pub(crate) fn models(root: &Path) -> Result<()> {
     let program = built(root, "ottla-specs")?;
     command(root, &program.to_string_lossy(), &["check"])
+}
+
+/// Checks that each guard of a specification is needed, or says why not.
+pub(crate) fn guards(root: &Path) -> Result<()> {
+    let program = built(root, "ottla-specs")?;
+    command(root, &program.to_string_lossy(), &["guards"])
 }
 
 /// Builds it as CI does, and returns its path. An incremental build inlines less, so it has other
