@@ -403,10 +403,14 @@ impl World for State {
         let is_decided = |epoch| {
             !has(Role::Candidate, epoch) && replicas.values().all(|it| it.stored.0 >= epoch)
         };
-        self.fetches.retain(|it| has(Role::Leader, it.0));
+        // Without a guard, a leader that has restarted might still count.
+        let is_counted = |epoch| {
+            has(Role::Leader, epoch) || removal::is_any_removed() && has(Role::Unattached, epoch)
+        };
+        self.fetches.retain(|it| is_counted(it.0));
         for (&epoch, term) in terms.iter_mut() {
             term.votes.retain(|_, _| !is_decided(epoch));
-            term.fetched.retain(|_, _| has(Role::Leader, epoch));
+            term.fetched.retain(|_, _| is_counted(epoch));
         }
         terms.retain(|_, it| *it != Default::default());
     }
