@@ -118,6 +118,8 @@ fn all(root: &Path, steps: &mut Steps) -> Result<()> {
     })?;
     steps.run("semver", || crate::offered::semver(root))?;
     steps.run("models", || simulator::models(root))?;
+    steps.run("guards", || simulator::guards(root))?;
+    steps.run("walkthrough", || crate::walkthrough::run(root, false))?;
     steps.run("simulator", || simulate("gate --threads 2"))?;
     steps.run("planted tests", || Planted::write(root)?.test(&[]))?;
     steps.run("planted models", || Planted::write(root)?.models(&[]))?;

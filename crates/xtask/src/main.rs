@@ -15,11 +15,13 @@ mod conformance;
 mod dist;
 mod layers;
 mod licences;
+mod mirror;
 mod offered;
 mod planted;
 mod settings;
 mod simulator;
 mod tidy;
+mod walkthrough;
 mod workspaces;
 
 use std::path::{Path, PathBuf};
@@ -39,6 +41,8 @@ usage: cargo xtask COMMAND
   check SUBJECT         the stories and the small models of replication, quorum, groups or transactions;
                         then --accept saves new states in the stories, or MODEL... runs those models instead;
                         --seeds [COUNT] goes on to the simulator
+  walkthrough [--models]
+                        follow docs/internals/changing-replication.md in a copy; --models leaves out the simulator
   properties            `cargo test`, with new cases for the property tests
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
   plant                 write target/planted, a copy of the sources in which bugs can be switched on
@@ -82,6 +86,8 @@ fn run(args: &[&str]) -> Result<()> {
         ["ci", "all", "from", step] => ci::run(&root, ci::Extent::All, Some(step)),
         ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
         ["check", subject, options @ ..] => check::run(&root, subject, options),
+        ["walkthrough"] => walkthrough::run(&root, true),
+        ["walkthrough", "--models"] => walkthrough::run(&root, false),
         ["properties"] => ci::properties(&root),
         ["hunt", ..] => simulator::run(&root, args),
         ["plant"] => Planted::write(&root).map(|it| println!("{}", it.dir.display())),
