@@ -104,8 +104,10 @@ fn one_connection_gets_probes_in_any_form_and_compressed_metrics() {
 #[test]
 fn a_record_of_the_console_keeps_the_digits_of_its_numbers() {
     let (node, value) = (start(&[]), r#"{"amount":12345678901234567.890}"#);
-    node.ask(&["topic", "create", "t"]).expect(0);
-    let body = format!(r#"{{"topic": "t", "value": {value}}}"#);
+    let created = node.ask(&["topic", "create", "t", "--output", "json"]);
+    let id = created.json()[0]["id"].clone();
+    let body = serde_json::json!({ "topic": "t", "topic_id": id, "value": { "text": value } });
+    let body = body.to_string();
     let head = "POST /api/v1/produce HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none";
     let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     assert_eq!(send(&node, &request).0, 200);

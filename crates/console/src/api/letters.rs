@@ -1,7 +1,7 @@
 //! The dead letters of a share group, and their redrive.
 
 use admin::exit::Failure;
-use admin::output::counted;
+use admin::output::{command, counted};
 use admin::topic::redrive::{self, Mover, Options};
 use admin::{config, topic};
 use axum::http::StatusCode;
@@ -57,7 +57,7 @@ pub(super) async fn redrive(call: Call<'_>) -> Answer {
 async fn redrive_if(mut call: Call<'_>, is_confirmed: bool) -> Answer {
     call.user.require("topic/redrive", &call.input)?;
     let source = call.shown_topic().await?;
-    let command = format!("`ottla topic redrive {}`", source.name);
+    let command = command!("ottla topic redrive {}", source.name);
     // The run borrows its client to the end, and `call` is needed meanwhile.
     let cluster = call.admin.cluster();
     let mut admin = client::Admin::new(&cluster.env().clone(), cluster.options().clone());
