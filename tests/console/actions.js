@@ -203,8 +203,8 @@ export async function actions(site) {
         ["partitions", "Delete", { "Type the name of the topic": "drafts" }, "Delete topic"],
         ["partitions", "Delete records", { Records: "all" }, "Delete records"],
         ["partitions", "Add partitions", {}, "Add"],
-        ["settings", "Change retention.ms", { Value: "30d" }, "Save"],
         ["records", "Produce", { Value: "late" }, "Produce"],
+        ["settings", "Change retention.ms", { Value: "30d" }, "Save"],
       ]) {
         await produce("drafts", 1);
         await site.visit(`topics/drafts/${tab}`);

@@ -94,9 +94,8 @@ export async function connectors(site) {
       await site.sees("needs the permission DescribeConfigs");
       assert.doesNotMatch(await response(), /directory|numbers|copy/);
       await site.click(`broken/${MARKUP}`, "link");
-      await site.click("Pause");
-      await site.click("Pause connector");
-      await site.sees("needs the permissions Alter on the cluster");
+      await site.shows("Tasks", [0, 1], ["0 Failed"]);
+      assert.equal(await site.page.getByRole("button", { name: "Pause" }).count(), 0);
     },
 
     async "a worker that is down is named, without its password"() {
