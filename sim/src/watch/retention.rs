@@ -110,6 +110,17 @@ impl Starts {
     }
 }
 
+/// How long retention may wait for dead letters. A node cannot ask share groups whose state is damaged, so it waits
+/// for a minute in vain (`crates/shard/src/maintain/holds.rs`).
+pub(crate) fn hold_ms(history: &History) -> u64 {
+    let mut inner = history.lock();
+    let queue = inner.scenario.as_ref().and_then(|it| it.queue.as_ref());
+    match queue.is_some_and(|it| it.dead_letters) && inner.has_damage() {
+        true => 60_000,
+        false => 0,
+    }
+}
+
 /// The leaders that keep records far beyond their limits.
 pub(crate) fn overdue_segments(world: &World, site: &Site) -> Vec<String> {
     let (history, mut left) = (&site.history, Vec::new());
