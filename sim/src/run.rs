@@ -311,8 +311,9 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     let check_ms = scenario.cluster.number("log.retention.check.interval.ms");
     if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
         await_none(world, &site, "V24", |world, site| {
-            let left = crate::watch::retention::overdue_segments(world, site);
-            (left, RECOVERY_MS + crate::watch::retention::hold_ms(&site.history))
+            use crate::watch::retention::{hold_ms, overdue_segments};
+            let bound_ms = RECOVERY_MS + hold_ms(&site.history);
+            (overdue_segments(world, site), bound_ms)
         })?;
         await_deletions(world, &site, "V21", files::outdated_segments)?;
     }
