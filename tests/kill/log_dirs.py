@@ -123,7 +123,7 @@ def a_failed_directory_takes_only_its_own_logs_offline(node):
     assert node.describe()[1] == KAFKA_STORAGE_ERROR
     check()
 
-    # The disk is not mounted, so the directory is empty. Empty logs must not replace the real ones.
+    # The disk is not mounted, so the directory is missing. Empty logs must not replace the real ones.
     node.broker.stop()
     path.unlink()
     node.start()
@@ -131,7 +131,7 @@ def a_failed_directory_takes_only_its_own_logs_offline(node):
     check()
 
     node.broker.stop()
-    path.rename(node.broker.folder / "mount-point")
+    assert not path.exists(), "the node has written below the mount point of an absent disk"
     away.rename(path)
     node.start()
     node.check()
