@@ -158,6 +158,13 @@ impl World {
         });
     }
 
+    /// The same for one directory, as if it had a disk of its own.
+    pub fn stall_directory(&mut self, node: NodeId, directory: &std::path::Path, for_ns: u64) {
+        self.disk(node, "stall-disk", (for_ns, 1), |disk, now| {
+            (disk.faults.slow_disk).stall_directory(directory.into(), now.saturating_add(for_ns));
+        });
+    }
+
     /// For a while, a call of a node's disk ends late with this chance. The other calls pass it.
     pub fn delay_disk_calls(&mut self, node: NodeId, ppm: u32, for_ns: u64) {
         self.disk(node, "late-calls", (ppm.into(), for_ns), |disk, now| {

@@ -1,7 +1,7 @@
 //! The calls in progress on a disk.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -104,6 +104,20 @@ impl Request {
             | Request::Allocate { ino, .. }
             | Request::SetLen { ino, .. }
             | Request::Len { ino } => Some(ino),
+            _ => None,
+        }
+    }
+
+    /// The path that the call names, unless it is for something that is open.
+    pub(crate) fn path(&self) -> Option<&Path> {
+        match self {
+            Request::Open { path, .. }
+            | Request::Rename { to: path, .. }
+            | Request::RemoveFile { path }
+            | Request::RemoveDir { path }
+            | Request::CreateDirAll { path }
+            | Request::List { path }
+            | Request::LockDir { path, .. } => Some(path),
             _ => None,
         }
     }

@@ -192,23 +192,16 @@ impl DiskCall {
             offset,
             len,
         };
-        if disk
-            .faults
-            .slow_disk
-            .is_done_at_once(&mut disk.rng, now, kind)
-        {
+        let slow_disk = &mut disk.faults.slow_disk;
+        let wait = slow_disk.directory_wait(now, &request, &disk.tree);
+        if wait == 0 && slow_disk.is_done_at_once(&mut disk.rng, now, kind) {
             core.trace_with(node, event(AT_ONCE), written.as_ref());
             return core
                 .execute(node, disk_id, AT_ONCE, &request)
                 .map(Submitted::Done);
         }
-        let latency = disk.faults.slow_disk.latency(
-            &mut disk.rng,
-            now,
-            kind,
-            bytes,
-            &mut disk.faults.strikes,
-        );
+        let strikes = &mut disk.faults.strikes;
+        let latency = wait + slow_disk.latency(&mut disk.rng, now, kind, bytes, strikes);
         let in_parts = matches!(request, Request::Write { .. })
             && disk.rng.chance(disk.faults.split_write_ppm);
         let part_after = if in_parts {

@@ -1,6 +1,9 @@
 //! Disks that are sometimes slow, stop for seconds, are slow for minutes, or end single calls late.
 
-use crate::disk::calls::Kind;
+use std::path::PathBuf;
+
+use crate::disk::calls::{Kind, Request};
+use crate::disk::tree::Tree;
 use crate::profile::DiskProfile;
 use crate::seed::{ChaCha8Rng, Draw};
 use crate::strikes::Strikes;
@@ -10,6 +13,7 @@ pub(crate) struct SlowDisk {
     slow_until: u64,
     slow_factor: u64,
     stalled_until: u64,
+    stalled_directory: Option<(PathBuf, u64)>,
     late_until: u64,
     late_ppm: u32,
     on: bool,
@@ -22,6 +26,7 @@ impl SlowDisk {
             slow_until: 0,
             slow_factor: 1,
             stalled_until: 0,
+            stalled_directory: None,
             late_until: 0,
             late_ppm: 0,
             on: true,
@@ -38,6 +43,25 @@ impl SlowDisk {
         self.stalled_until = self.stalled_until.max(until);
     }
 
+    /// No call for something in this directory ends before `until`.
+    pub(crate) fn stall_directory(&mut self, directory: PathBuf, until: u64) {
+        self.stalled_directory = Some((directory, until));
+    }
+
+    /// How long a call waits for a stalled directory.
+    pub(crate) fn directory_wait(&self, now: u64, request: &Request, tree: &Tree) -> u64 {
+        let Some((directory, until)) = self.stalled_directory.as_ref().filter(|it| now < it.1)
+        else {
+            return 0;
+        };
+        let open = request
+            .ino()
+            .and_then(|it| tree.path_of(it))
+            .map(PathBuf::from);
+        let path = open.as_deref().or(request.path());
+        (until - now) * u64::from(path.is_some_and(|it| it.starts_with(directory)))
+    }
+
     /// With this chance, a call waits until a random time before `until`.
     pub(crate) fn delay(&mut self, until: u64, ppm: u32) {
         (self.late_until, self.late_ppm) = (until, ppm);
@@ -45,7 +69,7 @@ impl SlowDisk {
 
     pub(crate) fn heal(&mut self) {
         (self.slow_until, self.stalled_until, self.late_until) = (0, 0, 0);
-        self.on = false;
+        (self.stalled_directory, self.on) = (None, false);
     }
 
     /// Whether a call takes no time.
