@@ -367,6 +367,8 @@ enum Own {
     Bench(Bench),
     /// Plant bugs, and count the explanations that show the faulty step. This needs `cargo xtask plant sim`.
     Screens(crate::view::trial::Screens),
+    /// List the forms of fields that real clients send, and the simulated clients do not.
+    Fields(crate::fields::Fields),
 }
 
 impl Alone {
@@ -411,6 +413,7 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
         }),
         Own::Gate(args) => gate::gate(args).map(|(text, is_good)| (text, u8::from(!is_good))),
         Own::Screens(args) => crate::view::trial::run(args).map(|text| (text, 0)),
+        Own::Fields(args) => crate::fields::run(args).map(|text| (text, 0)),
         Own::Bench(args) => Ok((bench::run(args, alone.output == Output::Json), 0)),
     });
     match result {

@@ -26,6 +26,7 @@
 //! | [`recording`], `view` | writes down a run; shows it as a page or as text |
 //! | `flight` | replays the flight recording of a real node |
 //! | [`coverage`], `hunt` | what runs have reached; looks for new failures with its help |
+//! | `fields` | compares the requests of simulated clients with those of real ones |
 //! | [`planted`], [`scoreboard`] | planted bugs, and which of them are found |
 #![warn(missing_docs)]
 #![allow(
@@ -52,6 +53,7 @@ pub mod damage;
 pub mod failure;
 #[doc(hidden)]
 pub mod faults;
+mod fields;
 mod flight;
 mod gate;
 #[doc(hidden)]

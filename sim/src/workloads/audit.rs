@@ -342,11 +342,12 @@ async fn epoch_ends(
                         topic: Str::from(topic.name.as_str()),
                         partitions: vec![OffsetForLeaderPartition {
                             partition,
-                            current_leader_epoch: -1,
+                            current_leader_epoch: [-1, leader_epoch][asked as usize % 2],
                             leader_epoch: asked,
                         }],
                     }],
-                    ..OffsetForLeaderEpochRequest::default()
+                    // That of a tool, or of a consumer.
+                    replica_id: [-2, -1][asked as usize % 2],
                 },
                 |_| Ok(()),
             )

@@ -246,6 +246,15 @@ impl Member {
             .cluster
             .coordinator(CoordinatorKind::Group, &key, client::Lane::Main, deadline)
             .await?;
+        // Real members differ in what they offer besides, and in whether they give a reason.
+        let style =
+            types::fnv1a(&self.client.name).wrapping_add(self.client.scenario.seed) as usize;
+        let protocols = &["sim", "range"][..1 + style % 2];
+        let reason = [None, Some(""), Some("the group is rebalancing")][style % 3];
+        let protocol = |name: &&'static str| JoinGroupRequestProtocol {
+            name: Str::from(*name),
+            metadata: subscription(&topic),
+        };
         let build = |_| JoinGroupRequest {
             group_id: key.clone(),
             session_timeout_ms: spec.session_ms,
@@ -253,11 +262,8 @@ impl Member {
             member_id: id.clone(),
             group_instance_id: instance.clone(),
             protocol_type: Str::from("consumer"),
-            protocols: vec![JoinGroupRequestProtocol {
-                name: Str::from("sim"),
-                metadata: subscription(&topic),
-            }],
-            reason: None,
+            protocols: protocols.iter().map(protocol).collect(),
+            reason: reason.map(Str::from),
         };
         // A join waits for the other members.
         let patience = spec.rebalance_ms as u64 + self.client.patience_ms;

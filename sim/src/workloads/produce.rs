@@ -410,7 +410,8 @@ async fn identity(client: &Client, cluster: &mut Cluster<world::SimEnv>) -> Opti
                 deadline,
                 |_| InitProducerIdRequest {
                     transactional_id: None,
-                    transaction_timeout_ms: 60_000,
+                    // Java sends its default, and librdkafka none.
+                    transaction_timeout_ms: [60_000, -1][client.scenario.seed as usize % 2],
                     producer_id: -1,
                     producer_epoch: -1,
                     ..InitProducerIdRequest::default()

@@ -4,13 +4,14 @@
 use client::{Cluster, Repeat, Topics};
 use metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::metadata_request::MetadataRequestTopic;
 use protocol::metadata_response::{
     MetadataResponsePartition as Partition, MetadataResponseTopic as Topic,
 };
 use protocol::{
     DescribeGroupsRequest, DescribeTransactionsRequest, FindCoordinatorRequest,
     InitProducerIdRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-    Request,
+    Request, Str,
 };
 use types::{BrokerId, ErrorCode};
 use world::SimEnv;
@@ -23,6 +24,8 @@ use crate::oracles::refusals;
 /// No group and no transaction has this id.
 const UNKNOWN_ID: &str = "survey";
 const LATEST: i64 = -1;
+/// The first version of Metadata that takes them.
+const TOPIC_IDS: i16 = 12;
 
 /// Asks each broker once.
 ///
@@ -60,9 +63,11 @@ impl Survey<'_> {
             topics: None,
             ..Default::default()
         };
-        for topic in self.ask(request).await?.topics {
-            self.replicas(&topic).await?;
-            self.coordinator(&topic).await?;
+        let topics = self.ask(request).await?.topics;
+        self.ids(&topics).await?;
+        self.replicas(&topics).await?;
+        for topic in &topics {
+            self.coordinator(topic).await?;
         }
         let moves = self
             .ask(ListPartitionReassignmentsRequest::default())
@@ -80,29 +85,51 @@ impl Survey<'_> {
         Ok(())
     }
 
-    async fn replicas(&mut self, topic: &Topic) -> Result<(), String> {
-        let name = topic.name.clone().unwrap_or_default();
-        let partitions = topic.partitions.iter().map(|it| ListOffsetsPartition {
+    /// Members of a group know their topics only by id.
+    async fn ids(&mut self, topics: &[Topic]) -> Result<(), String> {
+        // Java sends an empty name, and librdkafka none.
+        let name = self.client.scenario.seed.is_multiple_of(2).then(Str::new);
+        let by_id = |it: &Topic| MetadataRequestTopic {
+            topic_id: it.topic_id,
+            name: name.clone(),
+        };
+        let request = |version| MetadataRequest {
+            topics: (version >= TOPIC_IDS).then(|| topics.iter().map(by_id).collect()),
+            ..Default::default()
+        };
+        let found = self.ask_with(request).await?.topics;
+        let is_found = |topic: &&Topic| {
+            (found.iter()).any(|it| (it.topic_id, &it.name) == (topic.topic_id, &topic.name))
+        };
+        match topics.iter().find(|it| !is_found(it)) {
+            Some(it) => Err(format!("{:?} is not found by its id", it.name)),
+            None => Ok(()),
+        }
+    }
+
+    async fn replicas(&mut self, topics: &[Topic]) -> Result<(), String> {
+        let partition = |it: &Partition| ListOffsetsPartition {
             partition_index: it.partition_index,
             current_leader_epoch: it.leader_epoch,
             timestamp: LATEST,
-        });
+        };
+        let topic = |it: &Topic| ListOffsetsTopic {
+            name: it.name.clone().unwrap_or_default(),
+            partitions: it.partitions.iter().map(partition).collect(),
+        };
         let request = ListOffsetsRequest {
             replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: name.clone(),
-                partitions: partitions.collect(),
-            }],
+            topics: topics.iter().map(topic).collect(),
             ..Default::default()
         };
-        let response = self.ask(request).await?;
-        let answers = response.topics.iter().flat_map(|it| &it.partitions);
-        for (partition, answer) in topic.partitions.iter().zip(answers) {
-            let about = format!("{name}-{}", partition.partition_index);
-            self.judge(&about, answer.error_code, |code| {
-                refusals::fits_replica(self.broker, partition, code)
-                    || self.is_damaged(topic, partition)
-            })?;
+        for (topic, answers) in topics.iter().zip(self.ask(request).await?.topics) {
+            for (partition, answer) in topic.partitions.iter().zip(answers.partitions) {
+                let about = format!("{}-{}", answers.name, partition.partition_index);
+                self.judge(&about, answer.error_code, |code| {
+                    refusals::fits_replica(self.broker, partition, code)
+                        || self.is_damaged(topic, partition)
+                })?;
+            }
         }
         Ok(())
     }

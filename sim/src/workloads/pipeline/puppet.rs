@@ -10,13 +10,14 @@ use futures_util::future::{BoxFuture, FutureExt, TryFutureExt};
 use protocol::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::join_group_request::JoinGroupRequestProtocol;
 use protocol::join_group_response::JoinGroupResponseMember;
+use protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::record::{decode_value, encode_value};
 use protocol::sync_group_request::SyncGroupRequestAssignment;
 use protocol::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolAssignment,
-    ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, Request,
-    Str, SyncGroupRequest, SyncGroupResponse, consumer_protocol_assignment,
-    consumer_protocol_subscription,
+    ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    OffsetFetchRequest, Request, Str, SyncGroupRequest, SyncGroupResponse,
+    consumer_protocol_assignment, consumer_protocol_subscription,
 };
 use types::{ErrorCode, Uuid};
 use world::SimEnv;
@@ -51,6 +52,10 @@ pub(super) struct Puppet {
     /// Set between JoinGroup and SyncGroup. Only the leader has any.
     assignments: Option<Vec<SyncGroupRequestAssignment>>,
     has_lost_an_answer: bool,
+    /// Whether its heartbeats leave out what the last one has said, as those of real clients do.
+    is_terse: bool,
+    /// The subscription and the partitions in its last heartbeat, unless the next one must be whole.
+    told: Option<(bool, BTreeSet<i32>)>,
 }
 
 #[derive(Debug)]
@@ -61,7 +66,7 @@ pub(super) enum Answer {
 }
 
 impl Puppet {
-    pub fn new(actor: &Actor<'_>, seat: Seat, is_classic: bool) -> Puppet {
+    pub fn new(actor: &mut Actor<'_>, seat: Seat, is_classic: bool) -> Puppet {
         Puppet {
             seat,
             is_classic,
@@ -77,6 +82,8 @@ impl Puppet {
             waiting: None,
             assignments: None,
             has_lost_an_answer: false,
+            is_terse: actor.dice.chance(700_000),
+            told: None,
         }
     }
 
@@ -88,7 +95,9 @@ impl Puppet {
     /// Sends the next request of its protocol.
     pub fn send(&mut self, actor: &mut Actor<'_>) {
         self.waiting = Some(if !self.is_classic {
-            self.ask(actor, &self.heartbeat(self.epoch), 1)
+            let request = self.heartbeat(self.epoch);
+            self.told = (self.is_terse).then(|| (self.is_subscribed, self.owned.clone()));
+            self.ask(actor, &request, 1)
                 .map_ok(Answer::Heartbeat)
                 .boxed()
         } else if let Some(assignments) = self.assignments.take() {
@@ -142,6 +151,29 @@ impl Puppet {
         Ok(code == ErrorCode::REBALANCE_IN_PROGRESS)
     }
 
+    /// A member names itself when it asks for its offsets. Its epoch must be good until its next heartbeat.
+    pub async fn fetch_offsets(&mut self, actor: &Actor<'_>) -> Result<()> {
+        if self.is_classic || self.epoch <= 0 || self.has_lost_an_answer {
+            return Ok(());
+        }
+        let request = OffsetFetchRequest {
+            groups: vec![OffsetFetchRequestGroup {
+                group_id: self.seat.group.clone(),
+                member_id: Some(self.id.clone()),
+                member_epoch: self.epoch,
+                topics: None,
+            }],
+            ..Default::default()
+        };
+        let code = self.ask(actor, &request, 9).await?.groups[0].error_code;
+        actor.judge(
+            "G16",
+            ErrorCode(code) != ErrorCode::STALE_MEMBER_EPOCH,
+            || format!("{} gets no offsets with its epoch {}", self.id, self.epoch),
+        );
+        Error::check(code, None)
+    }
+
     pub fn receive(&mut self, actor: &mut Actor<'_>, answer: Answer) -> Result<()> {
         tracing::debug!(id = &*self.id, epoch = self.epoch, owned = ?self.owned, ?answer, "puppet");
         let code = ErrorCode(match &answer {
@@ -158,7 +190,7 @@ impl Puppet {
         });
         match (code, answer) {
             (ErrorCode::NONE, Answer::Heartbeat(_)) if actor.dice.chance(100_000) => {
-                self.has_lost_an_answer = true
+                (self.has_lost_an_answer, self.told) = (true, None);
             }
             (ErrorCode::NONE, Answer::Heartbeat(it)) => self.reconcile(actor, it),
             (ErrorCode::NONE, Answer::Join(it)) => self.joined(actor, it),
@@ -171,7 +203,7 @@ impl Puppet {
                 self.assigned = topics.into_iter().flat_map(|it| it.partitions).collect();
             }
             (ErrorCode::MEMBER_ID_REQUIRED, Answer::Join(it)) => self.id = it.member_id,
-            (ErrorCode::REBALANCE_IN_PROGRESS, _) => {}
+            (ErrorCode::REBALANCE_IN_PROGRESS, _) => self.told = None,
             (ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::ILLEGAL_GENERATION, _) => self.give_up(),
             (ErrorCode::GROUP_MAX_SIZE_REACHED | ErrorCode::UNKNOWN_MEMBER_ID, _)
                 if self.is_classic =>
@@ -187,6 +219,8 @@ impl Puppet {
 
     fn reconcile(&mut self, actor: &Actor<'_>, answer: ConsumerGroupHeartbeatResponse) {
         if let Some(assignment) = answer.assignment {
+            // Its partitions confirm the assignment, even if they stay the same.
+            self.told = None;
             let topics = assignment.topic_partitions.into_iter();
             self.assigned = topics.flat_map(|it| it.partitions).collect();
         }
@@ -228,7 +262,7 @@ impl Puppet {
     }
 
     pub fn give_up(&mut self) {
-        (self.epoch, self.owned, self.assigned) = Default::default();
+        (self.epoch, self.owned, self.assigned, self.told) = Default::default();
     }
 
     fn topics(&self) -> Vec<Str> {
@@ -240,14 +274,18 @@ impl Puppet {
             topic_id: self.seat.topic_id,
             partitions: vec![*it],
         });
+        let told = self.told.as_ref().filter(|_| member_epoch != 0);
+        let has_new_topics = told.is_none_or(|it| it.0 != self.is_subscribed);
+        let has_new_partitions = told.is_none_or(|it| it.1 != self.owned);
         ConsumerGroupHeartbeatRequest {
             group_id: self.seat.group.clone(),
             member_id: self.id.clone(),
             member_epoch,
             instance_id: self.seat.instance_id.clone(),
-            rebalance_timeout_ms: TIMEOUT_MS,
-            subscribed_topic_names: Some(self.topics()),
-            topic_partitions: Some(owned.collect()),
+            rebalance_timeout_ms: told.map_or(TIMEOUT_MS, |_| -1),
+            subscribed_topic_names: has_new_topics.then(|| self.topics()),
+            subscribed_topic_regex: (self.is_terse && told.is_none()).then(Str::new),
+            topic_partitions: has_new_partitions.then(|| owned.collect()),
             ..Default::default()
         }
     }

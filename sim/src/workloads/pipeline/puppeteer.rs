@@ -126,6 +126,9 @@ impl Play<'_> {
         puppet.waiting = None;
         puppet.receive(actor, answer?)?;
         let (id, gained) = (puppet.id.clone(), &puppet.owned - &owned);
+        if !gained.is_empty() {
+            puppet.fetch_offsets(actor).await?;
+        }
         let foreign = (0..actor.spec.partitions).find(|it| !puppet.owned.contains(it));
         let has_advanced = !puppet.is_classic
             && (1..puppet.epoch).contains(&epoch)

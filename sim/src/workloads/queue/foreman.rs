@@ -155,6 +155,8 @@ async fn remove_members(actor: &mut Actor<'_>) -> Result<()> {
             group_id: GROUP,
             member_id: member.as_str().into(),
             member_epoch: LEAVE_EPOCH,
+            // As Java does.
+            subscribed_topic_names: Some(Vec::new()),
             ..Default::default()
         };
         let (cluster, group) = (actor.admin.cluster(), GROUP);

@@ -146,10 +146,10 @@ impl Session {
             member_id: Some(self.member_id.clone()),
             share_session_epoch: self.epoch,
             is_renew_ack: said.iter().any(|(_, it)| *it == Verdict::Renew),
-            topics: vec![ack::AcknowledgeTopic {
+            topics: Vec::from_iter((!said.is_empty()).then(|| ack::AcknowledgeTopic {
                 topic_id: self.topic_id,
                 partitions: partitions.collect(),
-            }],
+            })),
             ..Default::default()
         };
         let pending = connection.send(&request, VERSION)?;
@@ -188,7 +188,20 @@ impl Session {
 
     pub async fn close(&mut self, actor: &mut Actor<'_>) -> Result<()> {
         self.epoch = FINAL_EPOCH;
-        self.acknowledge(actor, &[]).await.map(drop)
+        if actor.dice.coin() {
+            return self.acknowledge(actor, &[]).await.map(drop);
+        }
+        // Java also closes with a fetch that asks for nothing.
+        let request = ShareFetchRequest {
+            group_id: Some(GROUP),
+            member_id: Some(self.member_id.clone()),
+            share_session_epoch: FINAL_EPOCH,
+            max_bytes: 0,
+            ..Default::default()
+        };
+        let pending = self.connect(actor).await?.send(&request, VERSION)?;
+        let answer = pending.answer(actor.admin.cluster().deadline()).await?;
+        Error::check(answer.error_code, None)
     }
 
     fn fetch_request(
@@ -198,13 +211,19 @@ impl Session {
         said: &Said<'_>,
     ) -> ShareFetchRequest {
         let mut forgotten = std::mem::replace(&mut self.partitions, partitions.to_vec());
+        // Real clients name a partition of the session only to acknowledge something.
+        let is_terse = self.is_open() && actor.dice.coin();
+        let mut named = partitions.to_vec();
+        named.retain(|index| {
+            !(is_terse && forgotten.contains(index)) || said.iter().any(|it| it.0.place.0 == *index)
+        });
         forgotten.retain(|it| !partitions.contains(it));
         let forgotten = (!forgotten.is_empty()).then_some(fetch::ForgottenTopic {
             topic_id: self.topic_id,
             partitions: forgotten,
         });
         let merges = actor.dice.coin();
-        let partitions = partitions.iter().map(|&partition_index| {
+        let partitions = named.iter().map(|&partition_index| {
             let own = by_partition(said).filter(|(index, _)| *index == partition_index);
             let own = own.flat_map(|(_, said)| ranges(said, merges));
             let batches = own.map(|(offsets, types)| fetch::AcknowledgementBatch {
@@ -229,10 +248,10 @@ impl Session {
             batch_size: 3,
             share_acquire_mode: dice.below(2) as i8,
             is_renew_ack: false,
-            topics: vec![fetch::FetchTopic {
+            topics: Vec::from_iter((!named.is_empty()).then(|| fetch::FetchTopic {
                 topic_id: self.topic_id,
                 partitions: partitions.collect(),
-            }],
+            })),
             forgotten_topics_data: forgotten.into_iter().collect(),
         }
     }

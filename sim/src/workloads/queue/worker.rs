@@ -94,7 +94,9 @@ impl Member {
             member_id: self.id.clone(),
             member_epoch: self.epoch,
             rack_id: None,
-            subscribed_topic_names: Some(vec![TASKS.into()]),
+            // Real clients say it only when they join.
+            subscribed_topic_names: (self.epoch == 0 || actor.dice.chance(300_000))
+                .then(|| vec![TASKS.into()]),
         };
         let (cluster, group) = (actor.admin.cluster(), GROUP);
         self.next_heartbeat = cluster.now().after_ms(HEARTBEAT_MS);
