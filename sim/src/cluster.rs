@@ -112,14 +112,17 @@ fn has_one_bad_disk(scenario: &Scenario) -> bool {
     (ms_min..=ms).contains(&scenario.storm_ms)
 }
 
+pub(crate) fn removes_voters(scenario: &Scenario) -> bool {
+    (scenario.operator.iter().flat_map(|it| &it.operations))
+        .any(|it| matches!(it, Operation::ChangeVoters | Operation::ShrinkQuorum))
+}
+
 pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {
     let cluster = &scenario.cluster;
-    let removes_voters = (scenario.operator.iter().flat_map(|it| &it.operations))
-        .any(|it| matches!(it, Operation::ChangeVoters | Operation::ShrinkQuorum));
     // A voter with a new disk is removed before it is added again.
     let replaces_a_voter =
         scenario.world.damage || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk(_)));
-    let voters = if removes_voters {
+    let voters = if removes_voters(scenario) {
         1
     } else {
         cluster.founders().len() - usize::from(replaces_a_voter)

@@ -12,6 +12,7 @@ use world::{Failure, Fingerprint, TraceOptions, World};
 
 use crate::cluster::{broker_config, bucket_profile, profile, redundancy};
 use crate::faults;
+use crate::faults::kinds::stay_broken::heal_the_others;
 use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
@@ -34,7 +35,7 @@ const DRAIN_MS: u64 = 120_000;
 /// How long [`run_impatiently`] gives them.
 const IMPATIENT_DRAIN_MS: u64 = 8_000;
 /// How long after the last fault the cluster must work again.
-const RECOVERY_MS: u64 = 30_000;
+pub(crate) const RECOVERY_MS: u64 = 30_000;
 
 /// A broken invariant, and the time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -285,6 +286,7 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
         });
     }
     turn(world, history, scenario.storm_ms, |_| false)?;
+    work_without_minority(world, scenario, &site)?;
     site.heal(world);
     history.drain();
     // A patient client can wait so much longer for an answer that was lost.
@@ -304,31 +306,37 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     drop(about);
     verdict(history)?;
     finish(world, scenario, &site)?;
-    await_deletions(world, &site, "V14", files::leftovers)?;
-    await_deletions(world, &site, "C11", |_, site| {
+    await_none(world, &site, "V14", files::leftovers)?;
+    await_none(world, &site, "C11", |_, site| {
         site.history.lock().outdated_settings()
     })?;
     let check_ms = scenario.cluster.number("log.retention.check.interval.ms");
     if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
-        await_none(world, &site, "V24", |world, site| {
+        await_none_within(world, &site, "V24", |world, site| {
             use crate::watch::retention::{hold_ms, overdue_segments};
             let bound_ms = RECOVERY_MS + hold_ms(&site.history);
             (overdue_segments(world, site), bound_ms)
         })?;
-        await_deletions(world, &site, "V21", files::outdated_segments)?;
+        await_none(world, &site, "V21", files::outdated_segments)?;
     }
     if let Some(bucket) = &scenario.bucket {
         let mut work = BucketWork::new(bucket.latency_ms);
-        await_none(world, &site, "O8", |_, site| {
+        await_none_within(world, &site, "O8", |_, site| {
             let mut inner = site.history.lock();
             (inner.bucket_backlog(), RECOVERY_MS + work.time_ms(&inner))
         })?;
         if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
-            await_deletions(world, &site, "O13", |world, site| {
+            await_none(world, &site, "O13", |world, site| {
                 let clocks = site.servers.iter().map(|it| world.wall_ms(it.machine));
                 (site.history.lock()).overdue_chunks(clocks.min().unwrap_or(0))
             })?;
         }
+    }
+    if scenario.rests && !history.lock().has_lasting_damage() {
+        await_none(world, &site, "V26", |world, site| {
+            site.history.lock().unrest(world.now_ns())
+        })?;
+        history.lock().rest = None;
     }
     end(world, scenario, &site)?;
     let auditor = add_auditor(world, scenario, history);
@@ -345,20 +353,40 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     verdict(history)
 }
 
+/// If some nodes stay broken, the others must get to work without them.
+fn work_without_minority(
+    world: &mut World,
+    scenario: &Scenario,
+    site: &Site,
+) -> Result<(), Failure> {
+    let history = &site.history;
+    if site.is_founded() && history.lock().minority.can_be_spared(scenario) {
+        heal_the_others(world, site);
+        history.lock().demand_records();
+        await_none(world, site, "V25", |_, site| {
+            site.history.lock().stuck_beside_minority()
+        })?;
+        history.lock().minority.unwritten.clear();
+    }
+    let until_ns = history.lock().minority.hangs_until_ns();
+    let hang_ms = until_ns.saturating_sub(world.now_ns()) / MS;
+    turn(world, history, hang_ms, |_| false)
+}
+
 /// Nothing that `find` lists may stay.
-fn await_deletions(
+fn await_none(
     world: &mut World,
     site: &Site,
     invariant: &'static str,
     find: fn(&World, &Site) -> Vec<String>,
 ) -> Result<(), Failure> {
-    await_none(world, site, invariant, |world, site| {
+    await_none_within(world, site, invariant, |world, site| {
         (find(world, site), RECOVERY_MS)
     })
 }
 
 /// The same, but `find` also returns how many milliseconds the whole wait may take.
-fn await_none(
+fn await_none_within(
     world: &mut World,
     site: &Site,
     invariant: &'static str,

@@ -31,6 +31,9 @@ pub struct Scenario {
     pub storm_ms: u64,
     /// How long clients can then take to finish, in simulated ms.
     pub drain_ms: u64,
+    /// Whether the nodes must then come to rest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rests: bool,
     /// What happens to each node before everything is read back.
     pub ending: Ending,
     /// How far the broker's wall clock jumps before that, in ms.
@@ -380,7 +383,7 @@ impl Scenario {
 }
 
 /// What a scenario file says about its first keys.
-const REMARKS: [(&str, &str); 6] = [
+const REMARKS: [(&str, &str); 7] = [
     (
         "schedule ",
         "decides delays, the order of tasks, and torn writes",
@@ -394,6 +397,7 @@ const REMARKS: [(&str, &str); 6] = [
         "then there are faults for so long; their `at_ms` counts from there",
     ),
     ("drain_ms ", "then the clients can take so long to finish"),
+    ("rests ", "then the nodes must come to rest"),
     ("last_jump_ms ", "then the wall clocks jump"),
     (
         "ending ",

@@ -88,6 +88,7 @@ impl Inner {
         match step {
             _ if !has_own_disk => {}
             Step::Loaded(core) => {
+                self.forward.loaded(replica.config().me);
                 let is_whole = self.is_whole(replica.partition());
                 if let Some(due) = self
                     .coordinators
@@ -113,10 +114,10 @@ impl Inner {
             }
             Step::Asked(..) => {}
             Step::Decided { decision, .. } if decision.records.is_empty() => {}
-            Step::Decided { .. } | Step::Marked(..) => self
-                .coordinators
-                .groups
-                .wrote(replica, spec.logged().clone()),
+            Step::Decided { .. } | Step::Marked(..) => {
+                self.check_commits(replica, spec.logged());
+                (self.coordinators.groups).wrote(replica, spec.logged().clone());
+            }
         }
     }
 
@@ -167,7 +168,7 @@ impl Inner {
     }
 
     /// After a loss, compaction may have replaced a record by one that is gone, and epochs can be used again.
-    fn is_whole(&mut self, at: TopicPartition) -> bool {
+    pub(crate) fn is_whole(&mut self, at: TopicPartition) -> bool {
         !(self.harmed(at).any || self.ledger.has_lost(&at) || self.ledger.has_lost(&METADATA))
     }
 }

@@ -63,6 +63,10 @@ pub struct Inner {
     pub redundancy: Redundancy,
     /// Leaders that were replaced.
     pub elections: Elections,
+    pub(crate) forward: crate::oracles::forward::Forward,
+    pub(crate) minority: crate::oracles::minority::Minority,
+    /// `None` until the run waits for the nodes to rest.
+    pub(crate) rest: Option<crate::watch::rest::Rest>,
     /// The end of the newest batch whose producer has expired.
     pub(crate) expired_ends: BTreeMap<TopicPartition, i64>,
     /// What consumers have read.

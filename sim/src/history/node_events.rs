@@ -159,6 +159,7 @@ impl History {
             };
             let before = inner.catalog.image.clone();
             inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
+            (inner.forward).committed(&inner.catalog.image, &mut inner.judge);
             inner.note_missed_survivor(&before);
             inner.check_unclean_elections(&before);
             inner.check_old_leaders(&before);

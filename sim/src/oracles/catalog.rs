@@ -33,6 +33,14 @@ pub fn voters_in(batch: &Batch) -> Option<Voters> {
     )
 }
 
+/// Before level 2 of `ottla.objects.version`, the custody is stored as settings.
+fn is_custody(record: &MetadataRecord) -> bool {
+    match record {
+        MetadataRecord::ConfigRecord(it) => &*it.resource_name == "bucket",
+        other => matches!(other, MetadataRecord::OttlaCustodyRecord(_)),
+    }
+}
+
 /// The committed metadata.
 #[derive(Debug)]
 pub struct Catalog {
@@ -40,6 +48,8 @@ pub struct Catalog {
     pub image: Image,
     /// The passwords and rules after each record.
     pub policies: Policies,
+    /// The newest record beside the custody of the bucket, until somebody takes it.
+    pub(crate) last_change: Option<MetadataRecord>,
     /// The names of all topics, also of deleted ones.
     names: BTreeMap<Uuid, String>,
     /// By the offset of their record.
@@ -55,6 +65,7 @@ impl Default for Catalog {
         Catalog {
             image: Image::new(Uuid::ZERO),
             policies: Policies::default(),
+            last_change: None,
             names: BTreeMap::new(),
             voters: BTreeMap::new(),
             joined: BTreeMap::new(),
@@ -143,7 +154,13 @@ impl Catalog {
             let result = MetadataRecord::decode(record.value.unwrap_or_default())
                 .map_err(|error| error.to_string())
                 .inspect(|it| self.policies.commit(it))
-                .and_then(|it| self.image.apply(&it).map_err(|error| error.to_string()));
+                .and_then(|it| {
+                    self.image.apply(&it).map_err(|error| error.to_string())?;
+                    if !is_custody(&it) {
+                        self.last_change = Some(it);
+                    }
+                    Ok(())
+                });
             judge.check("C6", result.is_ok(), || {
                 let _about = about::record(crate::history::METADATA, record.offset.0);
                 format!(

@@ -29,7 +29,7 @@ pub(super) fn round(search: &mut Search<'_>) {
     time(search);
 }
 
-const SWITCHES: [fn(&mut Scenario); 13] = [
+const SWITCHES: [fn(&mut Scenario); 14] = [
     |it| it.world.network = false,
     |it| it.world.disk_errors = false,
     |it| it.world.disk_slow = false,
@@ -42,6 +42,7 @@ const SWITCHES: [fn(&mut Scenario); 13] = [
         }
     },
     |it| (it.ending, it.last_jump_ms) = (Ending::Nothing, 0),
+    |it| it.rests = false,
     |it| it.cluster.shards = 1,
     |it| it.cluster.second_log_dir &= it.operator.is_some(),
     |it| it.cluster.open_files_max = None,

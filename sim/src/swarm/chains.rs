@@ -254,13 +254,17 @@ pub(super) fn keep_one_kind_of_damage(rng: &mut ChaCha8Rng, scenario: &mut Scena
             _ => fault.clone(),
         };
         if scenario.world.damage_hides {
-            // Recovery reads what a running node does not.
+            // Recovery reads what a running node does not. After a clean stop, only the readers do.
             let down_ms = rng.magnitude(2, 100);
-            let fault = [Kill { down_ms }.into(), PowerLoss { down_ms }.into()];
+            let fault = [
+                Kill { down_ms }.into(),
+                PowerLoss { down_ms }.into(),
+                stop(down_ms),
+            ];
             scenario.faults.push(Planned {
                 at_ms: at_ms + [0, 20][rng.index(2)],
                 on: on.clone(),
-                fault: Fault::clone(&fault[rng.index(2)]),
+                fault: Fault::clone(&fault[rng.index(3)]),
             });
         }
         let (at_ms, on) = (at_ms + 1, on.clone());

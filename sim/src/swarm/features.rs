@@ -38,6 +38,11 @@ impl Feature {
         self.percent.iter().any(|it| *it >= 50)
     }
 
+    /// Few seeds have it, so each of them must give it much to do.
+    pub(super) fn is_rare(&self) -> bool {
+        self.percent.iter().all(|it| *it < 10)
+    }
+
     /// Whether this seed wants it.
     pub(super) fn is_drawn(&self, seed: u64, nodes: usize) -> bool {
         let rng = &mut Mixer::new(seed).with("feature").with(self.name).stream();

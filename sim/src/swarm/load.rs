@@ -6,7 +6,7 @@ use super::builders::plan;
 use super::features::is_alone;
 use super::text;
 use crate::cluster::has_full_disk;
-use crate::faults::kinds::{Kill, WallJump};
+use crate::faults::kinds::{Broken, Kill, StayBroken, WallJump};
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Admin, Consumer, Group, Operation, Operator, Producer, Scenario, Sending};
 use crate::workloads::table::add_table;
@@ -37,6 +37,28 @@ pub(super) fn expire_offsets(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 
     // The groups have no members then.
     scenario.last_jump_ms = (minutes * 60_000 * rng.between(50, 120) / 100) as i64;
+}
+
+/// The topic at which the features aim is written until the faults end, and its old records are read again.
+pub(super) fn keep_busy(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let least = if is_alone(scenario) { 80 } else { 40 };
+    let is_fitted = has_full_disk(scenario);
+    let Some(producer) = scenario.producers.first_mut().filter(|_| !is_fitted) else {
+        return;
+    };
+    if producer.records < least {
+        producer.records = least;
+        producer.pause_ms_max = 2 * scenario.storm_ms / u64::from(least);
+    }
+    let topic = producer.topic;
+    if scenario.consumers.iter().all(|it| it.topic != topic) {
+        let bytes = rng.magnitude(200, 20_000) as i32;
+        scenario.consumers.push(Consumer {
+            topic,
+            again_ppm: 100_000,
+            ..Consumer::with_limit(rng, bytes)
+        });
+    }
 }
 
 pub(super) fn widen(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
@@ -316,6 +338,14 @@ pub(super) fn move_logs(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         operations,
         pause_ms_max: rng.magnitude(30, 300),
     });
+    if rng.chance(400_000) {
+        let (at_ms, on) = (
+            rng.below(scenario.storm_ms / 2),
+            Target::Leader(rng.index(16)),
+        );
+        let state = Broken::HungDirectory;
+        plan(scenario, at_ms, on, StayBroken { state }.into());
+    }
 }
 
 pub(super) fn may_lose_a_disk(scenario: &Scenario) -> bool {

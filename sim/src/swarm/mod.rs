@@ -140,12 +140,16 @@ fn draw_at_random(
             clients::make_room(&mut scenario);
         }
     }
-    let mut features = Vec::new();
+    let (mut features, mut has_rare_one) = (Vec::new(), false);
     for feature in wanted {
         if (feature.suits)(&scenario) {
             (feature.add)(&mut stream(seed, feature.name), &mut scenario);
             features.push(feature.name);
+            has_rare_one |= feature.is_rare();
         }
+    }
+    if has_rare_one {
+        load::keep_busy(&mut stream(seed, "busy"), &mut scenario);
     }
     scenario.faults.sort_by_key(|planned| planned.at_ms);
     Drawn { scenario, features }
@@ -202,6 +206,7 @@ fn draw_plain(
             Ending::Kill,
             Ending::PowerLoss,
         ][rng.index(4)],
+        rests: stream("rest").chance(300_000),
         last_jump_ms: 0,
         cluster,
         world: WorldFaults {

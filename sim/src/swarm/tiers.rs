@@ -65,8 +65,9 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             table.configs.insert(TIERED.to_owned(), text(true));
         }
     }
+    let busiest = scenario.producers.first().map_or(0, |it| it.topic);
     for (index, topic) in scenario.topics.iter_mut().enumerate() {
-        if (index == 0 && !switches) || rng.coin() {
+        if (index == busiest && !switches) || rng.coin() {
             topic.configs.insert(TIERED.to_owned(), text(true));
             if !topic.synced && rng.chance(700_000) {
                 // The leader loses what it has uploaded, and must start anew after it.

@@ -8,6 +8,7 @@ mod fetches_ahead;
 pub(crate) mod frames;
 mod kept;
 mod recovery;
+pub(crate) mod rest;
 pub(crate) mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +90,7 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
     };
     world.tap(watcher.roles.len(), move |world, tapped| {
         crate::recording::note_file(world, &tapped);
+        rest::note(world, &watcher.site.history, &tapped);
         match tapped {
             Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
             Tapped::Renamed(node, path) => watcher.renamed(world, node, &path),

@@ -2,6 +2,7 @@
 //! broker refuses anything without a reason.
 
 use client::{Admin, Cluster, Error, Repeat, TopicPartition as Place};
+use env::{Either, race};
 use protocol::{ListGroupsRequest, MetadataRequest};
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
@@ -20,6 +21,7 @@ pub async fn run(client: Client) {
         write_beside_a_bad_broker(&client).await;
     }
     while !client.history.is_draining() {
+        write_without_minority(&client).await;
         client.sleep_ms(RETRY_MS).await;
     }
     for topic in &client.scenario.topics {
@@ -48,6 +50,30 @@ async fn write_beside_a_bad_broker(client: &Client) {
         "a partition took no record while one broker had a bad disk or broken links, although it had enough other replicas"
             .to_owned()
     });
+}
+
+/// Writes to the partitions that must work although some nodes stay broken.
+async fn write_without_minority(client: &Client) {
+    let (history, mut cluster) = (&client.history, None);
+    let unwritten = history.lock().minority.unwritten.clone();
+    for at in unwritten {
+        let is_owed = || history.lock().owes_a_record(at);
+        let topic = history.lock().topics.get(&at.topic_id).cloned();
+        let Some(topic) = topic.filter(|_| is_owed()) else {
+            continue;
+        };
+        let cluster = cluster.get_or_insert_with(|| Cluster::new(&client.env, client.options()));
+        let excused = async {
+            while is_owed() {
+                client.sleep_ms(RETRY_MS).await;
+            }
+        };
+        let written = write(client, cluster, &topic, at.partition.0);
+        if let Either::First(()) = race(written, excused).await {
+            history.lock().minority.unwritten.remove(&at);
+            history.exercised("write-without-minority");
+        }
+    }
 }
 
 /// Writes a record with `acks=all` to every partition of the load.

@@ -377,7 +377,8 @@ impl Process {
         let quorum = self.admin.describe_quorum().await?;
         let voter = (quorum.voters.iter())
             .filter(|it| it.replica_id != first.0)
-            .min_by_key(|it| it.log_end_offset)
+            // The one that is away goes first, or the change could not be committed.
+            .min_by_key(|it| (it.log_end_offset, it.last_fetch_timestamp))
             .ok_or(Error::server(types::ErrorCode::VOTER_NOT_FOUND))?;
         self.remove_voter(voter.replica_id, voter.replica_directory_id)
             .await

@@ -52,6 +52,7 @@ mod slow_disk;
 mod slow_links;
 mod stale_reads;
 mod stall_disk;
+pub(crate) mod stay_broken;
 mod wall_jump;
 
 use std::fmt::{self, Debug, Display, Formatter};
@@ -110,6 +111,7 @@ pub use self::slow_disk::SlowDisk;
 pub use self::slow_links::SlowLinks;
 pub use self::stale_reads::StaleReads;
 pub use self::stall_disk::StallDisk;
+pub use self::stay_broken::{Broken, StayBroken};
 pub use self::wall_jump::WallJump;
 use super::ambush::Ambush;
 use super::kind::{Kind, Strike, Subject, faults, value};
@@ -171,4 +173,5 @@ faults! {
     ExpireObject(ExpireObject),
     HollowStore(HollowStore),
     SecondCluster(SecondCluster),
+    StayBroken(StayBroken),
 }

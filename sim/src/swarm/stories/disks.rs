@@ -3,7 +3,7 @@
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
-use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles};
+use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles, stop};
 use crate::cluster::has_full_disk;
 use crate::faults::ambush::Cue;
 use crate::faults::kinds::{
@@ -56,9 +56,9 @@ pub(super) const STORIES: &[Story] = &[
         about: "a full disk takes back new segments, or loses the space that the reserve has freed",
         nodes: 1,
         suits: |it| is_plain(it) && has_full_disk(it),
-        tell: |rng, scenario| match rng.below(4) {
-            0 => take_back_segments(rng, scenario),
-            _ => fill_twice(rng, scenario),
+        tell: |rng, scenario| match rng.coin() {
+            true => take_back_segments(rng, scenario),
+            false => fill_twice(rng, scenario),
         },
     },
 ];
@@ -108,6 +108,8 @@ fn confuse_twins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             scenario.topics[0].synced = false;
             (LostSectors { down_ms }.into(), Fault::MisplacedStart)
         }
+        // Nothing is scanned then, so only a read can notice.
+        1 => (stop(down_ms), Fault::MisplacedStart),
         2 => {
             let (mut topic, mut producer) = (scenario.topics[0].clone(), producer.clone());
             (topic.name, producer.topic) = (text("load-1"), 1);
