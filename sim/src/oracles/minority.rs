@@ -28,9 +28,7 @@ impl Minority {
         let cluster = &scenario.cluster;
         let may_vote = (cluster.nodes.iter().enumerate())
             .filter(|(index, it)| {
-                // The metadata log is in the first directory.
-                let state = self.broken.get(&node_id(*index));
-                it.role != Role::Broker && state.is_some_and(|it| it.0 != Broken::HungDirectory)
+                it.role != Role::Broker && self.broken.contains_key(&node_id(*index))
             })
             .count();
         let has_majority =

@@ -148,6 +148,11 @@ fn draw_at_random(
             has_rare_one |= feature.is_rare();
         }
     }
+    // With room for a few keys, compaction needs minutes for its backlog.
+    scenario.rests &= scenario
+        .cluster
+        .number("log.cleaner.dedupe.buffer.size")
+        .is_none();
     if has_rare_one {
         load::keep_busy(&mut stream(seed, "busy"), &mut scenario);
     }
