@@ -280,8 +280,14 @@ impl Replica {
         self.answer_deleted(out);
     }
 
-    /// Answers the deletions that all replicas in the ISR have carried out.
+    /// Answers the deletions that all replicas in the ISR have carried out, if the ISR is large enough.
+    ///
+    /// Below min ISR, the controller can elect a replica outside the ISR, which still has the records.
+    /// The leader deletes them all the same: followers with a full disk need that to return.
     pub(crate) fn answer_deleted(&mut self, out: &mut Vec<Effect>) {
+        if !self.has_min_isr() {
+            return;
+        }
         let Some(low) = self.in_sync.low_watermark(self.config.me, self.log_start) else {
             return;
         };

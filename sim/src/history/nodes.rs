@@ -279,12 +279,14 @@ impl Inner {
         harmed: Marks,
     ) {
         let _about = about::partition(at);
+        let may_have_unknown_head = self.tiers.is_some() && !self.knows_heads();
         let topic = self.topics.get(&at.topic_id);
         let expected = Expected {
             synced: topic.is_none_or(|topic| topic.synced),
             // O1 judges the local start of a tiered partition.
             retention: topic.is_none_or(|topic| topic.retention)
-                || self.catalog.image.head(at).is_some(),
+                || self.catalog.image.head(at).is_some()
+                || may_have_unknown_head,
             deleted_before: self.deleted_before.get(&at).copied().unwrap_or(0),
             harmed,
             is_shared: self.is_shared(at),

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Admin, Isolation, TopicPartition};
+use client::{Admin, Isolation, Outcome, TopicPartition};
 use env_tokio::TokioEnv;
 use types::{ErrorCode, Offset};
 
@@ -13,6 +13,7 @@ use crate::output::rows;
 use crate::range::{self, Point};
 
 pub const COMPACTED: &str = "a compacted topic can be trimmed with cleanup.policy=compact,delete, which also applies its retention";
+const UNCONFIRMED: &str = "the replicas have not confirmed it, so the records can come back; start the missing brokers (`ottla topic describe TOPIC` shows them), and trim again";
 
 rows! {
     /// A partition that was trimmed, or would be with `--dry-run`.
@@ -81,6 +82,9 @@ pub async fn apply(
                 tally.failed(&Failure::client(&what, &error).next(format!(
                     "{COMPACTED}; if an object of a tiered topic is lost, `ottla objects skip` gives up only its records"
                 )));
+            }
+            Err(error) if error.outcome() == Outcome::Unknown => {
+                tally.failed(&Failure::client(&what, &error).next(UNCONFIRMED));
             }
             result => done.extend(
                 tally
