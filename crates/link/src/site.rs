@@ -9,7 +9,7 @@ use metadata::Image;
 use metadata::links::{Link, encode};
 use protocol::ottla_note_link_request::Proposal;
 use protocol::{MetadataRecord, OttlaNoteLinkRequest, Str};
-use types::{ErrorCode, Mono, Uuid, Wall};
+use types::{ErrorCode, Mono, Uuid, Wall, sometimes};
 
 use crate::Sources;
 
@@ -103,6 +103,7 @@ impl Site {
 
     pub async fn note(&self, mut request: OttlaNoteLinkRequest) -> Result<Vec<Str>, String> {
         request.link_id = self.link;
+        sometimes!(Rare: "a link hands a change to its controller");
         let noted = self.host.note(request).await;
         let noted = noted.and_then(|response| match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok(response.refusals),

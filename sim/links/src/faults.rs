@@ -5,6 +5,7 @@ use std::time::Duration;
 use rand_core::Rng;
 use world::{NodeId, World};
 
+use crate::ambush::Ambush;
 use crate::board::{Blow, Shared, Stage};
 use crate::sites::Sites;
 use crate::{Ending, Verdict};
@@ -26,6 +27,11 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
         Ending::Drills => DRILLS_MS_MAX,
         _ => STORM_MS_MAX,
     };
+    // No ambush comes before the last strike has ended.
+    let (ambush, mut struck_until_ms) = (Ambush::default(), next_ms);
+    if sites.plan.has_ambushes {
+        ambush.watch(&mut sites.world, STEP_MS * MS);
+    }
     for now_ms in (0..limit_ms).step_by(STEP_MS as usize) {
         sites.run_for(Duration::from_millis(STEP_MS))?;
         let mut board = board.lock();
@@ -84,22 +90,47 @@ pub(crate) fn storm(sites: &mut Sites, board: &Shared) -> Verdict {
         let is_calm = sites.plan.ending == Ending::Deletion
             || sites.plan.is_restored && apart
             || now_ms > 2 * STORM_MS_MAX;
-        if now_ms >= next_ms && !is_calm {
+        let held = ambush.take_held();
+        if (now_ms >= next_ms || held.is_some()) && !is_calm {
             let ms = 50 + (below(1_000) << below(4));
-            down.extend(strike(sites, ms, &mut below).map(|it| (now_ms + ms, it)));
-            next_ms = now_ms + ms + below(rest_ms);
+            let node = held.unwrap_or_else(|| victim(sites, &mut below));
+            down.extend(strike(sites, node, ms, &mut below).map(|it| (now_ms + ms, it)));
+            struck_until_ms = now_ms + ms;
+            next_ms = struck_until_ms + below(rest_ms);
         }
+        let exposed = [&sites.target, &sites.source].into_iter();
+        let exposed = exposed.take(if spares_source(sites) { 1 } else { 2 });
+        let exposed = exposed.filter(|_| now_ms >= struck_until_ms && !is_calm);
+        ambush.aim_at(exposed.flatten().copied().collect());
     }
+    ambush.aim_at(Vec::new());
     Ok(())
 }
 
-/// Returns the node that it has stopped.
-fn strike(sites: &mut Sites, ms: u64, below: &mut impl FnMut(u64) -> u64) -> Option<NodeId> {
-    let (own, other) = match sites.plan.spares_source || sites.plan.is_restored || below(2) == 0 {
+fn spares_source(sites: &Sites) -> bool {
+    sites.plan.spares_source || sites.plan.is_restored
+}
+
+fn victim(sites: &Sites, below: &mut impl FnMut(u64) -> u64) -> NodeId {
+    let site = match spares_source(sites) || below(2) == 0 {
+        true => &sites.target,
+        false => &sites.source,
+    };
+    site[below(site.len() as u64) as usize]
+}
+
+/// Returns the node if it has stopped it.
+fn strike(
+    sites: &mut Sites,
+    node: NodeId,
+    ms: u64,
+    below: &mut impl FnMut(u64) -> u64,
+) -> Option<NodeId> {
+    let (own, other) = match sites.target.contains(&node) {
         true => (&sites.target, &sites.source),
         false => (&sites.source, &sites.target),
     };
-    let (node, world) = (own[below(own.len() as u64) as usize], &mut sites.world);
+    let world = &mut sites.world;
     let peers = Vec::from_iter(own.iter().copied().filter(|it| *it != node));
     match below(10) {
         _ if !world.is_running(node) => {}

@@ -9,6 +9,7 @@
 //! | `plan` | what a seed chooses |
 //! | `sites` | the two clusters |
 //! | `faults` | what happens to them |
+//! | `ambush` | holds a node at a marked branch, for the next fault |
 //! | `operator`, `applications` | the people and programs that use them |
 //! | `board` | what those have seen |
 //! | `oracles` | LK1 to LK6, which `docs/internals/links.md` states |
@@ -16,6 +17,7 @@
 
 mod plan;
 
+mod ambush;
 mod faults;
 mod sites;
 

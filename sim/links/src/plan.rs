@@ -35,6 +35,8 @@ pub struct Plan {
     pub has_scripts: bool,
     /// The group `copier` uses no transactions, so nothing ties its offsets to its results.
     pub copies_plainly: bool,
+    /// Faults also wait for marked branches of the code.
+    pub has_ambushes: bool,
 }
 
 impl Plan {
@@ -67,6 +69,7 @@ impl Plan {
             is_restored: one_in(2) && ending == Ending::Loss,
             has_scripts,
             copies_plainly: seed % 20 == 7,
+            has_ambushes: seed / 10 % 7 >= 4,
         }
     }
 }

@@ -3,7 +3,7 @@
 use broker::links::CopyState;
 use metadata::links::{Discard, FAILOVER_GAP, Linked, LinkedTopic, Lockout, Progress};
 use partition::{CopyEnd, Drain};
-use types::{LeaderEpoch, NextOffset, Wall};
+use types::{LeaderEpoch, NextOffset, Wall, sometimes};
 
 use super::partition::{Cursor, Halt, Leader, await_commit, refused_here};
 use super::wire::Route;
@@ -48,6 +48,7 @@ impl Leader {
         {
             return Ok(());
         }
+        sometimes!(Rare: "a copy is drained, and not yet closed");
         let progress = Progress {
             end: Some(end),
             source_end: Some(end),
@@ -78,6 +79,7 @@ impl Leader {
         }
         tracing::warn!(event = "link_discarded", partition = %self.copy.at, from = from.0, to = state.log_end.0,
             "a failover discards the records after the recovery point");
+        sometimes!(Rare: "a failover is about to discard records");
         let progress = Progress {
             // The controller chooses the epoch. With it, the task of this copy starts again.
             discard: Some(Discard {
@@ -120,12 +122,14 @@ impl Leader {
                 ..progress.next()
             };
             self.note(progress.clone()).await?;
+            sometimes!(Rare: "a failover has noted the end of a copy");
         }
         let next = NextOffset(end.0 + FAILOVER_GAP);
         // An earlier leader may have appended all of these batches, or the first few.
         let bridge =
             batches::bridge(&state.producers, state.log_end, next, now.into()).unwrap_or_default();
         await_commit(self.order(state.log_end, bridge, true).await?.committed).await?;
+        sometimes!(Rare: "a failover has skipped its offsets, and not yet closed the copy");
         let closed = Progress {
             is_closed: true,
             ..progress.next()

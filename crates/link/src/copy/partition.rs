@@ -17,7 +17,7 @@ use protocol::ottla_apply_link_request::AppliedPartition;
 use protocol::{OttlaApplyLinkRequest, OttlaLinkedPartitionRecord};
 use records::{Batch, TransactionResult};
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, TimestampMs};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, sometimes};
 
 use super::ends::Question;
 use super::fetches::{Fetched, PARTITION_BYTES_MAX, Want};
@@ -390,6 +390,7 @@ impl Leader {
                     "the source has deleted records before they were copied");
             }
             let epoch = self.enter_epoch(cursor, LeaderEpoch::NONE, skipped).await?;
+            sometimes!(Rare: "a copy has noted a gap, and not yet skipped it");
             self.append(cursor, bridge, epoch, None).await?;
         }
         self.append_all(cursor, found, None).await?;
@@ -511,7 +512,9 @@ impl Leader {
             skipped: progress.skipped + skipped,
             ..progress.next()
         };
-        self.note(progress).await.map(|()| new)
+        self.note(progress).await?;
+        sometimes!(Rare: "a copy has noted an epoch of its source, and has no batch of it");
+        Ok(new)
     }
 
     async fn append(
@@ -527,6 +530,7 @@ impl Leader {
             .commits()
             .add(&batches, self.copy.site().now());
         let copied = self.order(cursor.state.log_end, batches, false).await?;
+        sometimes!(Rare: "a copy has appended batches that are not committed");
         (cursor.state, cursor.has_appended) = (copied.state.clone(), true);
         place.send((copied, Some(epoch), held));
         Ok(())

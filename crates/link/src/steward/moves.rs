@@ -14,7 +14,7 @@ use metadata::Image;
 use metadata::links::{GroupStep, ItemKind, ItemState, Link, LinkedTopic, Phase};
 use protocol::Str;
 use protocol::ottla_apply_link_request::AppliedOffset;
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::groups::{Offsets, SourceGroup, share_starts};
 use super::offsets;
@@ -81,6 +81,7 @@ pub(super) async fn advance(
                 .is_none_or(|(_, it)| it >= ItemState::Sealed)
         };
         site.store(&records, is_sealed).await?;
+        sometimes!(Rare: "a group is sealed, and not yet locked out");
     }
     let (image, mut is_moving) = (site.host.image(), false);
     let groups = image.links().items_of(link.id, ItemKind::Group);
@@ -206,6 +207,7 @@ async fn release(
     {
         return Ok(false);
     }
+    sometimes!(Rare: "a group has its last offsets, and has not yet moved");
     // A failover since these offsets were chosen can have discarded the results before them.
     let moved = link.item(ItemKind::Group, name, Some(ItemState::Moved));
     site.propose(&[link.to_record().into(), moved]).await?;
@@ -223,6 +225,7 @@ async fn finish(
 ) -> Result<bool, String> {
     let lockout = Vec::from_iter(lockout_of(&site.host.image(), link, name));
     lockout::place_for_groups(client, link, &lockout).await?;
+    sometimes!(Rare: "a moving group is locked out of its source");
     // A member can have joined just before the lockout.
     let described = client
         .describe_groups(std::slice::from_ref(name))

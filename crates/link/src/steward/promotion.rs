@@ -10,7 +10,7 @@ use metadata::Image;
 use metadata::links::{ItemKind, Link, LinkedTopic, Part, Phase};
 use protocol::ottla_describe_links_response::PartitionReport;
 use protocol::{MetadataRecord, Str};
-use types::Mono;
+use types::{Mono, sometimes};
 
 use super::checks::Checks;
 use super::survey::survey;
@@ -121,6 +121,7 @@ impl Promotions {
             Phase::Cancelling => {
                 let link = round.link.clone();
                 lockout::lift(open(round, &[]).await?, &link, &topics).await?;
+                sometimes!(Rare: "a cancelled promotion has lifted its lockout");
                 (Phase::Copying, topics[0].1.failure.to_string())
             }
             Phase::Holding if waited_ms > terms.timeout_ms.into() => {
@@ -128,6 +129,7 @@ impl Promotions {
             }
             Phase::Holding => {
                 place_lockout(round, &topics).await?;
+                sometimes!(Rare: "a promotion has placed its lockout");
                 (Phase::Draining, String::new())
             }
             _ if waited_ms > terms.timeout_ms.into() => {

@@ -9,7 +9,8 @@ use ottla_links_sim::check;
 fn each_ending_keeps_all_invariants() {
     // In 28, the source is restored. In 37, a group moves while a failover begins.
     // In 1354, the results of a group come before it is held. In 2067, a failover skips the offset of a forwarded batch.
-    for seed in [3, 8, 9, 28, 37, 1354, 2067] {
+    // In 41, faults wait for marked branches.
+    for seed in [3, 8, 9, 28, 37, 41, 1354, 2067] {
         check(seed).unwrap_or_else(|it| panic!("{it}"));
     }
 }
