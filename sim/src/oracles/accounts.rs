@@ -1,5 +1,5 @@
 //! Checks the offsets of groups without members, which only one client changes: a list of them has exactly what was
-//! committed (G19), and nothing that was deleted (G20).
+//! committed and cannot have expired (G19), and nothing that was deleted (G20).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +52,13 @@ impl Accounts {
     }
 
     /// The current coordinator has listed the offsets of the group.
-    pub fn listed(&self, group: &str, found: &Offsets, judge: &mut Judge) {
+    pub fn listed(
+        &self,
+        group: &str,
+        found: &Offsets,
+        may_have_expired: impl Fn(i64) -> bool,
+        judge: &mut Judge,
+    ) {
         let (_about, account) = (about::group(group), &self.0[group]);
         let is_deleted = |it: &&CommittedOffset| account.deleted.contains(&it.offset.0);
         let revived = found.values().find(is_deleted);
@@ -61,7 +67,13 @@ impl Accounts {
                 format!("group {group} has {revived:?}, whose deletion was confirmed")
             });
         }
-        let is_possible = *found == account.confirmed || Some(found) == account.pending.as_ref();
+        let fits = |all: &Offsets| {
+            let is_due = |(index, it): &(&i32, &CommittedOffset)| {
+                found.contains_key(index) || !may_have_expired(it.offset.0)
+            };
+            all.iter().filter(is_due).eq(found)
+        };
+        let is_possible = fits(&account.confirmed) || account.pending.as_ref().is_some_and(fits);
         judge.check("G19", is_possible, || {
             let (confirmed, pending) = (&account.confirmed, &account.pending);
             format!("group {group} has {found:?}; confirmed is {confirmed:?}, and unanswered is {pending:?}")
@@ -95,10 +107,12 @@ mod tests {
             (&[(0, 3), (1, 4)], None),
             (&[(0, 3), (1, 2)], Some("G19")),
             (&[], Some("G19")),
+            (&[(1, 4)], None),
+            (&[(0, 3)], Some("G19")),
             (&[(0, 1), (1, 2)], Some("G20")),
         ] {
             let mut judge = Judge::default();
-            accounts.listed(&group, &offsets(found), &mut judge);
+            accounts.listed(&group, &offsets(found), |it| it == 3, &mut judge);
             assert_eq!(
                 judge.violation.map(|it| it.invariant),
                 expected,

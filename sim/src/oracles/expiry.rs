@@ -83,7 +83,8 @@ impl Expiry {
     }
 
     /// Whether offsets that were used at `moment` are now old enough to expire.
-    fn is_long_since(&self, moment: u64) -> bool {
+    #[must_use]
+    pub fn is_long_since(&self, moment: u64) -> bool {
         let Some(retention_ms) = self.retention_ms else {
             return false;
         };

@@ -76,7 +76,7 @@ pub struct Call {
 #[derive(Clone, Debug, Default)]
 pub struct Groups {
     clock: u64,
-    next_value: i64,
+    values_made_at: Vec<u64>,
     commits: BTreeMap<Slot, Vec<Commit>>,
     /// The newest generation of each group in which a member got its assignment, and the time.
     synced: BTreeMap<String, Floor>,
@@ -175,8 +175,22 @@ impl Groups {
 
     /// A new offset to commit. Each is used only once.
     pub fn fresh_value(&mut self) -> i64 {
-        self.next_value += 1;
-        self.next_value
+        let now = self.tick();
+        self.values_made_at.push(now);
+        self.values_made_at.len() as i64
+    }
+
+    /// Whether a commit of this [`Groups::fresh_value`] can be old enough to expire.
+    #[must_use]
+    pub fn may_have_expired(&self, value: i64) -> bool {
+        let made_at = self.values_made_at.get(value as usize - 1);
+        made_at.is_some_and(|it| self.expiry.is_long_since(*it))
+    }
+
+    /// Whether any offset can be old enough to expire.
+    #[must_use]
+    pub fn may_any_have_expired(&self) -> bool {
+        self.expiry.is_long_since(0)
     }
 
     /// A commit is sent.

@@ -52,6 +52,8 @@ pub struct Terms {
     pub tombstones_expire: bool,
     /// Whether they can have expired during the read.
     pub is_slow: bool,
+    /// Whether producers have expired, so that a retry can have been written again.
+    pub may_repeat: bool,
 }
 
 /// What was written to a table.
@@ -62,7 +64,7 @@ pub struct Rows {
     acked: BTreeMap<Offset, Update>,
     /// Records that are too young for compaction during the whole run.
     pub young: Vec<Offset>,
-    /// The last offset of each producer whose last update was acknowledged.
+    /// The last offset of each producer whose last update was acknowledged, until it expires.
     pub last_offsets: Vec<Offset>,
     horizons: BTreeMap<(u64, Offset), TimestampMs>,
     /// The last read was slow, and found these values without their deletions.
@@ -135,7 +137,9 @@ impl Rows {
         judge.check("X2", records.is_sorted_by(|a, b| a.0 < b.0), || {
             format!("the offsets do not increase: {records:?}")
         });
-        let is_adrift = |update: &Update| self.adrift.get(update) > Some(&0);
+        let repeated = BTreeSet::from_iter(self.acked.values().filter(|_| terms.may_repeat));
+        let is_adrift =
+            |update: &Update| self.adrift.get(update) > Some(&0) || repeated.contains(update);
         for (offset, update) in records {
             let is_known = self
                 .acked

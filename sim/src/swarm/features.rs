@@ -106,9 +106,9 @@ pub(super) const BASICS: &[Feature] = &[
         name: "expiry",
         about: "the offsets of groups expire",
         percent: [40, 0],
-        // Its checks follow one wall clock, and those of the others expect their offsets to stay.
+        // Its checks follow one wall clock. A group that loses its offsets reads again, so not exactly once.
         suits: |it| {
-            is_alone(it) && !it.groups.is_empty() && it.pipeline.is_none() && it.queue.is_none()
+            is_alone(it) && !it.groups.is_empty() && it.pipeline.iter().all(|it| it.group.is_none())
         },
         add: load::expire_offsets,
     },
@@ -239,27 +239,21 @@ pub(super) const VARIATIONS: &[Feature] = &[
         name: "idle-producers",
         about: "producers expire, and return",
         percent: [2, 2],
-        // Only the checks of the plain producers know that a retry can then be written again.
-        suits: |it| {
-            let has_others = it.pipeline.is_some() || it.queue.is_some() || !it.tables.is_empty();
-            has_producers(it) && !has_full_disk(it) && !has_others
-        },
+        suits: |it| has_producers(it) && !has_full_disk(it),
         add: load::expire_producers,
     },
     Feature {
         name: "clerk",
         about: "a tool commits, deletes and lists the offsets of groups without members",
         percent: [6, 4],
-        // Its checks expect the offsets to stay.
-        suits: |it| !has_full_disk(it) && it.last_jump_ms == 0,
+        suits: |it| !has_full_disk(it),
         add: |_, it| it.groups.push(Group::without_members()),
     },
     Feature {
         name: "reloads",
         about: "coordinators restart often, and load logs that are compacted all the time",
         percent: [8, 4],
-        // It needs the tombstones of a clerk.
-        suits: |it| !has_full_disk(it) && it.last_jump_ms == 0,
+        suits: |it| !has_full_disk(it),
         add: load::reload_coordinators,
     },
     Feature {
@@ -298,7 +292,6 @@ pub(super) const VARIATIONS: &[Feature] = &[
             it.cluster.replicas() > 1
                 && it.cluster.nodes[0].role == Role::Controller
                 && has_producers(it)
-                && !load::may_lose_a_disk(it)
         },
         add: chains::allow_unclean_elections,
     },

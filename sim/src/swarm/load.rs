@@ -15,6 +15,8 @@ use crate::workloads::table::add_table;
 pub(super) fn expire_offsets(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // Expired groups are deleted, and their generations start again.
     scenario.teams.clear();
+    // A delay is judged by a clock that does not jump.
+    scenario.queue.iter_mut().for_each(|it| it.delay_ms = 0);
     let minutes = rng.magnitude(1, 10);
     let configs = &mut scenario.cluster.configs;
     configs.insert("offsets.retention.minutes".to_owned(), text(minutes));

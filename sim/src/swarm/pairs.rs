@@ -28,10 +28,8 @@ const APART: &[(&[&str], &[&str])] = &[
         "tiny-segments", "retention", "idle-producers", "clerk", "busy-admin", "busy-operator", "one-damage", "points",
         "tiered", "settings", "reloads", "busy-journal", "absent-dir",
     ]),
-    (&["expiry", "idle-producers"], COORDINATORS),
-    (&["expiry"], &["clerk", "reloads"]),
-    (&["compaction"], &["tiny-segments", "idle-producers"]),
-    (&["unclean"], DAMAGE),
+    (&["expiry"], &[GROUP, COPY]),
+    (&["compaction"], &["tiny-segments"]),
 ];
 
 /// A set of features, with a bit for each in the order of their list.
@@ -83,7 +81,7 @@ impl Rules {
     fn new() -> Rules {
         let needs: [[&[&str]; 3]; 4] = [
             [&["diskless"], &[], &["tiered"]],
-            [&["purger"], &[GROUP, COPY, PROTOCOLS], &[GROUP]],
+            [&["purger"], &[GROUP, COPY], &[PROTOCOLS]],
             [&[MIXED], COORDINATORS, &[PROTOCOLS]],
             // Most features need the plain clients.
             [COORDINATORS, &[], &[MIXED]],

@@ -205,10 +205,10 @@ async fn list(
         return false;
     };
     let is_current = require_stable || history.coordinator_was_current(load);
-    let may_expire = (client.scenario.cluster.configs).contains_key("offsets.retention.minutes");
     let inner = &mut *history.lock();
-    if is_current && !may_expire && inner.harmed_groups().hides == Hidden::Nothing {
-        inner.accounts.listed(group, &found, &mut inner.judge);
+    if is_current && inner.harmed_groups().hides == Hidden::Nothing {
+        let may_have_expired = |value| inner.groups.may_have_expired(value);
+        (inner.accounts).listed(group, &found, may_have_expired, &mut inner.judge);
     }
     true
 }

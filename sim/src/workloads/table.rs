@@ -543,9 +543,12 @@ impl<'a> Keeper<'a> {
             tombstones_expire: retention_ms < YEAR_MS,
             // A compaction pass takes time, too.
             is_slow: jumps || took * 4 >= Duration::from_millis(retention_ms),
+            may_repeat: inner.ledger.has_expired_producers(&at),
         };
         let life = (!inner.is_shared(at)).then(|| inner.changes(at));
+        let expired_end = inner.expired_ends.get(&at).copied().unwrap_or(0);
         let rows = inner.tables.entry(self.spec.topic.clone()).or_default();
+        rows.last_offsets.retain(|it| it.0 >= expired_end);
         if let Some((batches, changes)) = batches {
             rows.judge_batches(
                 batches,

@@ -223,8 +223,10 @@ async fn read(
         .remove(&at[0])
         .transpose()?
         .map_or(NO_OFFSET, |it| it.offset.0);
-    if possible.contains(&offset) || history.coordinator_was_current(load) {
-        actor.judge("G5", possible.contains(&offset), || {
+    let is_possible = possible.contains(&offset)
+        || offset == NO_OFFSET && history.lock().groups.may_any_have_expired();
+    if is_possible || history.coordinator_was_current(load) {
+        actor.judge("G5", is_possible, || {
             let _about = about::group(group);
             format!("{group} has the offset {offset}, and should have one of {possible:?}")
         });

@@ -87,7 +87,11 @@ pub(super) async fn read_commits(
                 offset,
             })
         };
-        inputs.iter().map(step).collect()
+        let may_have_expired = actor.client.history.lock().groups.may_any_have_expired();
+        let is_telling = |it: &Result<Step>| {
+            !(may_have_expired && matches!(it, Ok(Step::Committed { offset: None, .. })))
+        };
+        inputs.iter().map(step).filter(is_telling).collect()
     };
     note_if_current(actor, read).await
 }
