@@ -3,16 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::CommittedOffset;
+use client::{CommittedOffset, TopicPartition};
 
 use super::{Judge, about};
 
 /// The offsets of a group, by partition. No two commits have the same offset.
-pub(crate) type Offsets = BTreeMap<i32, CommittedOffset>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 #[derive(Debug, Default)]
 struct Account {
-    topic: String,
     confirmed: Offsets,
     /// The result of a change that was not confirmed. Such a request can arrive at any later time.
     pending: Option<Offsets>,
@@ -26,15 +25,14 @@ pub(crate) struct Accounts(BTreeMap<String, Account>);
 
 impl Accounts {
     /// Begins a group that nobody has used. Returns its id.
-    pub fn open(&mut self, prefix: &str, topic: &str) -> String {
+    pub fn open(&mut self, prefix: &str) -> String {
         let id = format!("{prefix}-{}", self.0.len());
-        self.0.entry(id.clone()).or_default().topic = topic.to_owned();
+        self.0.insert(id.clone(), Account::default());
         id
     }
 
-    /// Each group with its topic.
-    pub fn all(&self) -> Vec<(String, String)> {
-        Vec::from_iter(self.0.iter().map(|(id, it)| (id.clone(), it.topic.clone())))
+    pub fn all(&self) -> Vec<String> {
+        self.0.keys().cloned().collect()
     }
 
     /// A request is about to be sent. The last one must have been confirmed.
@@ -47,7 +45,7 @@ impl Accounts {
         let account = self.0.get_mut(group).expect("it was opened");
         let new = account.pending.take().expect("a change has begun");
         let old = std::mem::replace(&mut account.confirmed, new);
-        let gone = (old.iter()).filter(|(index, _)| !account.confirmed.contains_key(index));
+        let gone = (old.iter()).filter(|(at, _)| !account.confirmed.contains_key(at));
         account.deleted.extend(gone.map(|(_, it)| it.offset.0));
     }
 
@@ -68,8 +66,8 @@ impl Accounts {
             });
         }
         let fits = |all: &Offsets| {
-            let is_due = |(index, it): &(&i32, &CommittedOffset)| {
-                found.contains_key(index) || !may_have_expired(it.offset.0)
+            let is_due = |(at, it): &(&TopicPartition, &CommittedOffset)| {
+                found.contains_key(at) || !may_have_expired(it.offset.0)
             };
             all.iter().filter(is_due).eq(found)
         };
@@ -87,19 +85,24 @@ mod tests {
 
     use super::*;
 
+    fn at(index: i32) -> TopicPartition {
+        TopicPartition::new("t", index)
+    }
+
     fn offsets(pairs: &[(i32, i64)]) -> Offsets {
-        let one =
-            |(index, offset): &(i32, i64)| (*index, CommittedOffset::new(Offset(*offset), None));
+        let one = |(index, offset): &(i32, i64)| {
+            (at(*index), CommittedOffset::new(Offset(*offset), None))
+        };
         pairs.iter().map(one).collect()
     }
 
     #[test]
     fn a_change_is_whole_and_a_deletion_stays() {
         let mut accounts = Accounts::default();
-        let group = accounts.open("g", "t");
+        let group = accounts.open("g");
         accounts.changing(&group, |it| *it = offsets(&[(0, 1), (1, 2)]));
         accounts.confirmed(&group);
-        accounts.changing(&group, |it| drop(it.remove(&0)));
+        accounts.changing(&group, |it| drop(it.remove(&at(0))));
         accounts.confirmed(&group);
         accounts.changing(&group, |it| *it = offsets(&[(0, 3), (1, 4)]));
         for (found, expected) in [

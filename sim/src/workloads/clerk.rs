@@ -1,9 +1,9 @@
-//! A tool that keeps offsets in groups without members. It commits several at once, with leader epochs and metadata,
-//! deletes some or the whole group, and lists them after each step.
+//! A tool that keeps offsets in groups without members. It commits several at once, also of several topics, with leader epochs
+//! and metadata. It deletes some or the whole group, and lists them after each step, with or without naming them.
 //!
 //! After an error, a request may still be under way. So the clerk takes a new group, and only reads the old one.
 
-use client::{Cluster, CommittedOffset, CoordinatorKind, Error, Repeat, Result};
+use client::{Cluster, CommittedOffset, CoordinatorKind, Error, Repeat, Result, TopicPartition};
 use env::entropy::ChaCha8Rng;
 use protocol::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -20,21 +20,26 @@ use crate::oracles::accounts::Offsets;
 /// It takes about twice so many steps during the faults.
 const STEPS: u64 = 12;
 
+/// Some partitions of a topic.
+struct Part {
+    topic: TopicFacts,
+    partitions: Vec<TopicPartition>,
+}
+
 struct Clerk<'a> {
     client: &'a Client,
     cluster: Cluster<SimEnv>,
-    topic: TopicFacts,
     dice: ChaCha8Rng,
     group: Str,
 }
 
-/// Works until the faults end. The ids of its groups begin with `prefix`.
+/// Works until the faults end. It begins when `topic` exists. The ids of its groups begin with `prefix`.
 pub(super) async fn run(client: Client, prefix: String, topic: String) {
-    let open = || Str::from(client.history.lock().accounts.open(&prefix, &topic));
+    client.topic(&topic).await;
+    let open = || Str::from(client.history.lock().accounts.open(&prefix));
     let mut clerk = Clerk {
         client: &client,
         cluster: Cluster::new(&client.env, client.options()),
-        topic: client.topic(&topic).await,
         dice: client.dice(),
         group: open(),
     };
@@ -46,12 +51,12 @@ pub(super) async fn run(client: Client, prefix: String, topic: String) {
             clerk.group = open();
         }
         let all = client.history.lock().accounts.all();
-        let (group, topic) = match clerk.dice.below(4) {
+        let group = match clerk.dice.below(4) {
             0 => all[clerk.dice.index(all.len())].clone(),
-            _ => (clerk.group.to_string(), topic.clone()),
+            _ => clerk.group.to_string(),
         };
-        let require_stable = clerk.dice.coin();
-        list(&client, &mut reader, &group, &topic, require_stable).await;
+        let (require_stable, names_all) = (clerk.dice.coin(), clerk.dice.coin());
+        list(&client, &mut reader, &group, names_all, require_stable).await;
         let pause_ms_max = (client.scenario.storm_ms / STEPS).max(20);
         client.pause(&mut clerk.dice, pause_ms_max).await;
     }
@@ -61,8 +66,8 @@ pub(super) async fn run(client: Client, prefix: String, topic: String) {
 /// Lists the offsets of all groups at the end of the run.
 pub(super) async fn audit(client: &Client, cluster: &mut Cluster<SimEnv>) {
     let all = client.history.lock().accounts.all();
-    for (group, topic) in all {
-        while !list(client, cluster, &group, &topic, false).await {
+    for group in all {
+        while !list(client, cluster, &group, false, false).await {
             if client.history.lock().has_lasting_damage() {
                 return;
             }
@@ -75,13 +80,14 @@ impl Clerk<'_> {
     async fn change(&mut self) -> Result<()> {
         let history = &self.client.history;
         let load = history.coordinator_load();
-        let first = self.dice.below(self.topic.partitions as u64) as i32;
-        let others = (0..self.topic.partitions).filter(|it| *it != first && self.dice.coin());
-        let partitions = Vec::from_iter(others.chain([first]));
+        let mut all = history.topics();
+        let first = all.swap_remove(self.dice.index(all.len()));
+        all.retain(|_| self.dice.coin());
+        let topics = Vec::from_iter(all.into_iter().chain([first]).map(|it| self.some_of(it)));
         let needs_no_write = match self.dice.below(8) {
             0 => self.delete_group().await.map(|()| true),
-            1 | 2 => self.delete_offsets(&partitions).await.map(|()| true),
-            _ => self.commit(&partitions).await.map(|()| false),
+            1 | 2 => self.delete_offsets(&topics).await.map(|()| true),
+            _ => self.commit(&topics).await.map(|()| false),
         }?;
         // A replaced coordinator can confirm that it has nothing to delete.
         if needs_no_write && !history.coordinator_was_current(load) {
@@ -91,28 +97,37 @@ impl Clerk<'_> {
         Ok(())
     }
 
-    async fn commit(&mut self, partitions: &[i32]) -> Result<()> {
+    fn some_of(&mut self, topic: TopicFacts) -> Part {
+        let first = self.dice.below(topic.partitions as u64) as i32;
+        let others = (0..topic.partitions).filter(|it| *it != first && self.dice.coin());
+        let at = |index| TopicPartition::new(topic.name.as_str(), index);
+        let partitions = others.chain([first]).map(at).collect();
+        Part { topic, partitions }
+    }
+
+    async fn commit(&mut self, topics: &[Part]) -> Result<()> {
         let mut offsets = Offsets::new();
-        for index in partitions {
+        for at in topics.iter().flat_map(|it| &it.partitions) {
             let offset = self.client.history.lock().groups.fresh_value();
             let leader_epoch = self.dice.coin().then_some(LeaderEpoch(offset as i32 % 7));
             let mut committed = CommittedOffset::new(Offset(offset), leader_epoch);
             committed.metadata = "m".repeat(self.dice.index(4)).into();
-            offsets.insert(*index, committed);
+            offsets.insert(at.clone(), committed);
         }
-        let partition = |(index, it): (&i32, &CommittedOffset)| OffsetCommitRequestPartition {
-            partition_index: *index,
-            committed_offset: it.offset.0,
-            committed_leader_epoch: it.leader_epoch.map_or(-1, |it| it.0),
-            committed_metadata: Some(it.metadata.clone()),
+        let partition = |at: &TopicPartition| OffsetCommitRequestPartition {
+            partition_index: at.partition,
+            committed_offset: offsets[at].offset.0,
+            committed_leader_epoch: offsets[at].leader_epoch.map_or(-1, |it| it.0),
+            committed_metadata: Some(offsets[at].metadata.clone()),
+        };
+        let topic = |it: &Part| OffsetCommitRequestTopic {
+            name: it.topic.name.as_str().into(),
+            topic_id: it.topic.id,
+            partitions: it.partitions.iter().map(partition).collect(),
         };
         let request = OffsetCommitRequest {
             group_id: self.group.clone(),
-            topics: vec![OffsetCommitRequestTopic {
-                name: self.topic.name.as_str().into(),
-                topic_id: self.topic.id,
-                partitions: offsets.iter().map(partition).collect(),
-            }],
+            topics: topics.iter().map(topic).collect(),
             ..Default::default()
         };
         self.note(|it| it.extend(offsets));
@@ -123,18 +138,20 @@ impl Clerk<'_> {
         .await
     }
 
-    async fn delete_offsets(&mut self, partitions: &[i32]) -> Result<()> {
-        let partition = |index: &i32| OffsetDeleteRequestPartition {
-            partition_index: *index,
+    async fn delete_offsets(&mut self, topics: &[Part]) -> Result<()> {
+        let partition = |at: &TopicPartition| OffsetDeleteRequestPartition {
+            partition_index: at.partition,
+        };
+        let topic = |it: &Part| OffsetDeleteRequestTopic {
+            name: it.topic.name.as_str().into(),
+            partitions: it.partitions.iter().map(partition).collect(),
         };
         let request = OffsetDeleteRequest {
             group_id: self.group.clone(),
-            topics: vec![OffsetDeleteRequestTopic {
-                name: self.topic.name.as_str().into(),
-                partitions: partitions.iter().map(partition).collect(),
-            }],
+            topics: topics.iter().map(topic).collect(),
         };
-        self.note(|it| it.retain(|index, _| !partitions.contains(index)));
+        let is_named = |at: &TopicPartition| topics.iter().any(|it| it.partitions.contains(at));
+        self.note(|it| it.retain(|at, _| !is_named(at)));
         self.call(request, |answer| {
             check_deletion(answer.error_code)?;
             let mut all = answer.topics.iter().flat_map(|it| &it.partitions);
@@ -184,22 +201,19 @@ async fn list(
     client: &Client,
     cluster: &mut Cluster<SimEnv>,
     group: &str,
-    topic: &str,
+    names_all: bool,
     require_stable: bool,
 ) -> bool {
     let (history, id) = (&client.history, Str::from(group));
     let (load, deadline) = (history.coordinator_load(), cluster.deadline());
-    let answer = cluster.fetch_offsets(&id, None, require_stable, deadline);
+    let topics = history.topics();
+    let all = (topics.iter()).flat_map(|it| {
+        (0..it.partitions).map(|index| TopicPartition::new(it.name.as_str(), index))
+    });
+    let named = names_all.then(|| Vec::from_iter(all));
+    let answer = cluster.fetch_offsets(&id, named.as_deref(), require_stable, deadline);
     let found = answer.await.and_then(|all| {
-        // An offset of another topic gets an index that no commit has.
-        let index = |at: client::TopicPartition| {
-            if *at.topic == *topic {
-                at.partition
-            } else {
-                -1
-            }
-        };
-        (all.into_iter().map(|(at, it)| Ok((index(at), it?)))).collect::<Result<Offsets>>()
+        (all.into_iter().map(|(at, it)| Ok((at, it?)))).collect::<Result<Offsets>>()
     });
     let Ok(found) = found.inspect_err(|error| client.judge(error)) else {
         return false;
