@@ -295,10 +295,25 @@ impl QuorumReplica {
         }
     }
 
+    /// The end of what other replicas may fetch.
+    ///
+    /// The only voter sends the record that adds a second one when it is durable. If a crash took it, the other node
+    /// would ask this one for its vote, and that is how a node learns that it has an old disk.
+    fn shared_end(&self) -> NextOffset {
+        let me = self.config.me;
+        let grows =
+            self.voters.as_of(self.durable_end).is_only(me) && !self.voters.latest().is_only(me);
+        if grows {
+            self.durable_end
+        } else {
+            self.log_end
+        }
+    }
+
     /// Answers fetches for which there is something new.
-    fn wake_parked(&mut self, out: &mut Vec<Effect>) {
-        let (log_end, committed) = (self.log_end, self.high_watermark);
-        let has_news = |parked: &Parked| parked.from < log_end || parked.high_watermark < committed;
+    pub(crate) fn wake_parked(&mut self, out: &mut Vec<Effect>) {
+        let (end, committed) = (self.shared_end(), self.high_watermark);
+        let has_news = |parked: &Parked| parked.from < end || parked.high_watermark < committed;
         let woken: Vec<ReplicaKey> = (self.parked.iter())
             .filter(|(_, parked)| has_news(parked))
             .map(|(replica, _)| *replica)
@@ -315,7 +330,7 @@ impl QuorumReplica {
             token: parked.token,
             epoch: self.election.leader_epoch,
             from: parked.from,
-            upto: self.log_end,
+            upto: self.shared_end().max(parked.from),
             high_watermark: self.high_watermark,
         };
         self.send_when_vote_durable(records, out);

@@ -319,6 +319,7 @@ impl QuorumReplica {
         }
         self.durable_end = self.durable_end.max(upto);
         self.advance_high_watermark(now, out);
+        self.wake_parked(out);
         self.fetch(out);
     }
 
