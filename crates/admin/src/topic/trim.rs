@@ -13,7 +13,7 @@ use crate::output::rows;
 use crate::range::{self, Point};
 
 pub const COMPACTED: &str = "a compacted topic can be trimmed with cleanup.policy=compact,delete, which also applies its retention";
-const UNCONFIRMED: &str = "the replicas have not confirmed it, so the records can come back; start the missing brokers (`ottla topic describe TOPIC` shows them), and trim again";
+const UNCONFIRMED: &str = "the leader may have deleted the records, but too few replicas have confirmed it, so they can come back; trim again when `ottla topic describe TOPIC` shows min.insync.replicas in sync";
 
 rows! {
     /// A partition that was trimmed, or would be with `--dry-run`.

@@ -213,7 +213,8 @@ pub(super) async fn plan_trim(mut call: Call<'_>) -> Answer {
 pub(super) async fn trim(mut call: Call<'_>) -> Answer {
     let (topic, mut tally) = (call.shown_topic().await?, Tally::quiet());
     let mut rows: Vec<Trimmed> = call.take("rows")?;
-    rows.retain(|it| it.topic == *topic.name && it.start > it.start_before.max(0));
+    // A leader that starts there already may not have had the confirmation of its replicas.
+    rows.retain(|it| it.topic == *topic.name && it.start >= it.start_before.max(1));
     let plan = trimming(&mut call, &rows).await?;
     call.check_shown(&plan)?;
     let rows = trim::apply(call.admin, rows, &mut tally).await;
