@@ -37,7 +37,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m8-absent", model(&[StaticCooperative, StaticCooperative, Consumer], &[(2, Start), (1, Timeout)]))
             .kills(&["group-upgrade-forgets-absence", "group-upgrade-accepts-commit-for-moved-partition"]),
         Scenario::new("m8-walks", model(&[Classic, Consumer, StaticClassic, StaticConsumer], EVERYTHING)).by_walks(100),
-        Scenario::new("m9-offsets", Offsets { steps: 7 })
+        Scenario::new("m9-offsets", Offsets { steps: 7 }).small()
             .kills(&["group-aborted-offsets-stay-pending", "group-deletion-keeps-pending-offsets", "group-offset-expires-during-transaction", "group-transaction-replaces-later-commit", "txn-offset-commit-skips-member-check"]),
         Scenario::new("m9-log", OnItsLog { steps: 5 })
             .kills(&["coordinator-keeps-state-in-new-epoch", "coordinator-keeps-state-after-step-down", "coordinator-appends-decision-in-later-epoch", "coordinator-serves-uncommitted-state", "txn-marker-misses-group-coordinator", "coordinator-responses-survive-step-down"]),

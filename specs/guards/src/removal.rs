@@ -70,10 +70,23 @@ impl Removal {
     pub fn check(&self) -> Result<String, String> {
         let scenarios = (self.scenarios)(Some(self.line));
         let count = if self.reason.is_some() { 1 } else { usize::MAX };
-        let found = (scenarios.iter().take(count)).find_map(|it| match it.run().verdict {
-            Verdict::Broken { property, script } => Some((it, property, script)),
-            _ => None,
-        });
+        let mut found = None;
+        for it in scenarios.iter().take(count) {
+            match it.run().verdict {
+                Verdict::Broken { property, script } => {
+                    found = Some((it, property, script));
+                    break;
+                }
+                // Another scenario can still show that a guard is needed, but none that it is not.
+                Verdict::GaveUp if self.reason.is_some() => {
+                    return Err(format!(
+                        "without it, {} is too large: lower its bounds",
+                        it.name
+                    ));
+                }
+                _ => {}
+            }
+        }
         match (found, &self.reason) {
             (Some((it, property, script)), None) => Ok(format!(
                 "{} breaks \"{property}\" in {} steps",

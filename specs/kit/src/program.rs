@@ -12,6 +12,7 @@ Usage: ottla-specs [check [MODEL]...]        find nothing in the shipped cores
        ottla-specs exhaust MODEL...          the same in every state, without a limit of time or memory
        ottla-specs refine [MODEL]...         check M1 to M4, and compare each step with the specifications
        ottla-specs hunt [MODEL]...           find every planted bug; run it as `cargo xtask plant models`
+       ottla-specs guards [TEXT]             remove each guard of the specifications; only the program with all models has this
        ottla-specs explore MODEL [ADDRESS]   step through a model in a browser
 
 MODEL is one of these names, or its beginning:";
@@ -65,10 +66,9 @@ pub fn main(models: fn() -> Models) -> ExitCode {
 fn select(mut all: Vec<Scenario>, names: &[&str]) -> Option<Vec<Scenario>> {
     let matches = |it: &Scenario, name: &str| it.name.starts_with(&name.to_lowercase());
     all.retain(|it| names.is_empty() || names.iter().any(|name| matches(it, name)));
-    let are_known = names
-        .iter()
-        .all(|name| all.iter().any(|it| matches(it, name)));
-    are_known.then_some(all)
+    let unknown = (names.iter()).find(|name| !all.iter().any(|it| matches(it, name)));
+    unknown.inspect(|name| eprintln!("There is no model `{name}`.\n"));
+    unknown.is_none().then_some(all)
 }
 
 /// Ends with the first counterexample, because it is the shortest account of a mistake.

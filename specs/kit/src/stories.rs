@@ -26,13 +26,19 @@ impl Models {
     /// An invariant breaks, a step cannot happen, or a state differs.
     pub fn check_story(&self, path: &Path, accepts: bool) -> Result<(), String> {
         let saved = fs::read_to_string(path).map_err(|error| error.to_string())?;
-        let name = saved.lines().find_map(|it| it.strip_prefix(SCENARIO));
-        let scenario = self.scenarios.iter().find(|it| Some(it.name) == name);
-        let scenario = scenario.ok_or(
+        let saved = saved.trim_start_matches('\u{feff}');
+        let name = saved
+            .lines()
+            .find_map(|it| it.trim_end().strip_prefix(SCENARIO));
+        let name = name.ok_or(
             "it names no scenario. Begin it with `scenario NAME`; specs/README.md has the names",
         )?;
-        let told = scenario.tell(&saved);
-        let step = first_other_step(&saved, &told.text);
+        let scenario = self.scenarios.iter().find(|it| it.name == name);
+        let scenario = scenario.ok_or_else(|| {
+            format!("there is no scenario `{name}`; specs/README.md has the names")
+        })?;
+        let told = scenario.tell(saved);
+        let step = first_other_step(saved, &told.text);
         match (told.failure, step) {
             (Some(failure), _) => Err(format!(
                 "{failure}\n{}",
@@ -145,8 +151,21 @@ mod tests {
         assert_eq!(fixed.check_story(&path, false), Ok(()));
         assert!(fs::read_to_string(&path).unwrap().starts_with("# Why.\n"));
 
-        fs::write(&path, "scenario counter\nsubtract\n").unwrap();
-        assert!(problem(&fixed, true).starts_with("`subtract` cannot happen"));
+        for (text, expected) in [
+            ("scenario counter\nsubtract\n", "`subtract` cannot happen"),
+            ("scenario counter\n  add\n", "`add` is indented"),
+            ("scenario counter\n  # Why.\n", "`# Why.` is indented"),
+            (
+                "scenario counter\nscenario counter\n",
+                "`scenario counter` cannot happen",
+            ),
+            ("scenario countre\n", "there is no scenario `countre`"),
+        ] {
+            fs::write(&path, text).unwrap();
+            assert!(problem(&fixed, true).starts_with(expected), "{text}");
+        }
+        fs::write(&path, "\u{feff}# Why.\r\nscenario counter \r\nadd \r\n").unwrap();
+        assert_eq!(fixed.check_story(&path, true), Ok(()));
         fs::remove_file(path).unwrap();
     }
 }

@@ -139,12 +139,23 @@ impl<M: Model> Run for Running<'_, M> {
 /// Takes the steps of `script`, and writes the states between them. After a failure it only copies the steps.
 pub(crate) fn tell(run: &mut dyn Run, script: &str) -> Transcript {
     let (mut told, mut before) = (Transcript::default(), run.show());
-    for line in script.lines().filter(|it| !it.starts_with(' ')) {
+    let mut is_begun = false;
+    for line in script.lines().map(str::trim_end) {
+        if let Some(state) = line.strip_prefix(' ').map(str::trim_start) {
+            // States are written anew, so anything else with an indent would get lost.
+            if state.starts_with('#') || run.steps().iter().any(|it| it == state) {
+                told.line("", state);
+                (told.failure).get_or_insert(format!(
+                    "`{state}` is indented, as only states are: remove the spaces"
+                ));
+            }
+            continue;
+        }
         told.line("", line);
         if line.is_empty() || line.starts_with('#') || told.failure.is_some() {
             continue;
         }
-        if !line.starts_with(SCENARIO) {
+        if std::mem::replace(&mut is_begun, true) || !line.starts_with(SCENARIO) {
             let steps = run.steps();
             let Some(step) = steps.iter().position(|it| it == line) else {
                 told.line("    ", "This step cannot happen. These can:");

@@ -23,7 +23,7 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
         batches: 4,
         elections: 1,
     };
-    vec![Scenario::new("m6-stable-offset", model).kills(&[
+    vec![Scenario::new("m6-stable-offset", model).small().kills(&[
         "txn-fetch-reads-past-stable-offset",
         "txn-stable-one-offset-early",
         "txn-stable-before-marker-commits",

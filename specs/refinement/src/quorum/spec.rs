@@ -230,7 +230,7 @@ impl Quorum {
                 .votes
                 .entry(me)
                 .or_insert(candidate);
-            // Implied: a replica votes once while it runs, and a durable vote stays.
+            // Implied: by the guard on a second vote in memory, since a durable vote stays. One of the two is needed.
             guard!(
                 first == candidate,
                 "a voter must vote once in epoch {epoch}, and it has voted for {first:?}"
@@ -430,7 +430,7 @@ impl Replica {
             "the candidate must have asked {me:?} for a vote in epoch {}",
             self.epoch
         );
-        // Implied: a vote counts when it is durable, and a second one must not become so.
+        // Implied: by the guard on a second durable vote, since only such a vote counts. One of the two is needed.
         guard!(
             self.vote.is_none(),
             "a voter must vote once in an epoch, and it has voted for {:?}",
