@@ -279,7 +279,8 @@ impl Inner {
         harmed: Marks,
     ) {
         let _about = about::partition(at);
-        let may_have_unknown_head = self.tiers.is_some() && !self.knows_heads();
+        // With damaged metadata, the catalog can lack a head that the nodes act on.
+        let may_have_unknown_head = self.may_be_tiered(at) == Some(true) && !self.knows_heads();
         let topic = self.topics.get(&at.topic_id);
         let expected = Expected {
             synced: topic.is_none_or(|topic| topic.synced),

@@ -24,12 +24,12 @@ pub(crate) struct Retained {
     batches: BTreeMap<TopicPartition, Vec<(Range<i64>, i64)>>,
 }
 
-/// A deletion waits only for the in-sync replicas. So another replica can bring the records back if it is elected.
+/// A deletion binds the replicas that a clean election can choose. Another one can bring the records back.
 #[derive(Debug, Default)]
 struct Deletions {
     /// The leader must not serve the records before this offset.
     before: i64,
-    /// For each replica, the last deletion that has waited for it.
+    /// For each replica, the last deletion that binds it.
     owed: BTreeMap<BrokerId, i64>,
 }
 
@@ -41,19 +41,29 @@ pub(crate) struct Kept {
 }
 
 impl Inner {
-    /// The in-sync replicas by the committed metadata.
-    pub(crate) fn isr(&self, at: TopicPartition) -> Vec<BrokerId> {
+    /// The ISR and the ELR by the committed metadata.
+    pub(crate) fn electable(&self, at: TopicPartition) -> Vec<BrokerId> {
         let topic = self.catalog.image.topic_by_id(at.topic_id);
         let partition = topic.and_then(|it| it.partition(at.partition.0));
-        partition.map_or(Vec::new(), |it| it.isr.to_vec())
+        partition.map_or(Vec::new(), |it| {
+            it.isr.iter().chain(&it.elr).copied().collect()
+        })
     }
 
-    /// A client was told that the records before `offset` are deleted. `isr` is from before its request.
-    pub(crate) fn deletion_confirmed(&mut self, at: TopicPartition, offset: i64, isr: &[BrokerId]) {
-        let waited_for = self.isr(at).into_iter().filter(|it| isr.contains(it));
+    /// A client was told that the records before `offset` are deleted. `electable` is from before its request.
+    pub(crate) fn deletion_confirmed(
+        &mut self,
+        at: TopicPartition,
+        offset: i64,
+        electable: &[BrokerId],
+    ) {
+        let bound = self
+            .electable(at)
+            .into_iter()
+            .filter(|it| electable.contains(it));
         let deletions = self.retained.deletions.entry(at).or_default();
         deletions.before = deletions.before.max(offset);
-        for id in waited_for {
+        for id in bound {
             let owed = deletions.owed.entry(id).or_default();
             *owed = offset.max(*owed);
         }
@@ -112,21 +122,25 @@ impl Inner {
         }
     }
 
+    /// Whether the scenario can make this topic of the load tiered.
+    pub(crate) fn may_be_tiered(&self, at: TopicPartition) -> Option<bool> {
+        let (scenario, name) = (
+            self.scenario.as_ref()?,
+            &self.topics.get(&at.topic_id)?.name,
+        );
+        let own = &scenario.topics.iter().find(|it| it.name == *name)?.configs;
+        Some((scenario.bucket).is_some_and(|it| {
+            it.switches || own.contains_key(TIERED) || own.contains_key(DISKLESS)
+        }))
+    }
+
     /// `retention.ms` and `retention.bytes`, if they and clients alone move the start of the partition.
     fn local_limits(&mut self, at: TopicPartition) -> Option<(Option<i64>, Option<u64>)> {
         let scenario = self.scenario.clone()?;
-        let name = &self
-            .topics
-            .get(&at.topic_id)
-            .filter(|it| it.retention)?
-            .name;
-        let own = &scenario.topics.iter().find(|it| it.name == *name)?.configs;
-        let may_be_tiered = (scenario.bucket).is_some_and(|it| {
-            it.switches || own.contains_key(TIERED) || own.contains_key(DISKLESS)
-        });
+        self.topics.get(&at.topic_id).filter(|it| it.retention)?;
         // The catalog does not know the files of the nodes.
         let is_default = |key: &String| key.starts_with("log.retention.") && !key.contains("check");
-        let is_plain = !may_be_tiered
+        let is_plain = !self.may_be_tiered(at)?
             && !scenario.cluster.configs.keys().any(is_default)
             && !self.ledger.has_lost(&at)
             && !self.harmed(at).any;

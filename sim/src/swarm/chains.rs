@@ -6,13 +6,14 @@ use super::builders::{self, isolate, stop};
 use super::faults::direction;
 use super::features::is_alone;
 use super::text;
+use crate::cluster::removes_voters;
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
     AfterSync, CutLink, FailSync, IoErrors, Kill, KillClient, LoseLog, LostNames, LostSectors,
-    NoSpace, Pause, PowerLoss, ReplaceDisk, SlowDisk, StallDisk,
+    NoSpace, Pause, PowerLoss, ReplaceDisk, SlowDisk, StallDisk, StayBroken,
 };
 use crate::faults::{Direction, Fault, Planned, Target};
-use crate::scenario::{Operation, Scenario, node_id};
+use crate::scenario::{Operation, Role, Scenario, node_id};
 
 /// A chain of several steps needs a cluster that works between them. Damage and moved clocks stay,
 /// because the clients were fitted to them.
@@ -117,6 +118,9 @@ fn mild_fault(rng: &mut ChaCha8Rng, is_alone: bool) -> Fault {
 
 /// Nodes are away long enough to be replaced. Their absences can overlap, so that they take turns.
 pub(super) fn add_absences(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    if rng.chance(600_000) {
+        break_a_minority(rng, scenario);
+    }
     let nodes = scenario.cluster.nodes.len();
     let session_ms = scenario.cluster.number("broker.session.timeout.ms");
     let session_ms = session_ms.expect("each cluster sets it") as u64;
@@ -235,6 +239,20 @@ pub(super) fn allow_unclean_elections(rng: &mut ChaCha8Rng, scenario: &mut Scena
             scenario.faults.push(Planned { at_ms, on, fault });
             at_ms += down_ms + rng.between(500, 2_500);
         }
+    }
+}
+
+/// One node that the quorum can spare does not return until the others have worked without it.
+fn break_a_minority(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let cluster = &scenario.cluster;
+    let spares_a_voter = cluster.founders().len() >= 3 && !removes_voters(scenario);
+    let is_spare = |it: &usize| spares_a_voter || cluster.nodes[*it].role == Role::Broker;
+    let spare = Vec::from_iter((0..cluster.nodes.len()).filter(is_spare));
+    if !spare.is_empty() && !scenario.plans(|it| matches!(it, Fault::StayBroken(_))) {
+        let on = Target::Nodes(vec![node_id(spare[rng.index(spare.len())]).0]);
+        let fault = StayBroken::any(rng, cluster.second_log_dir).into();
+        let at_ms = rng.below(scenario.storm_ms);
+        scenario.faults.push(Planned { at_ms, on, fault });
     }
 }
 

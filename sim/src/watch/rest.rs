@@ -1,7 +1,7 @@
 //! Checks that background work ends when the input does (V26).
 //!
 //! Work is each event of a replica, each fsync, rename and removal of a file, each change of the metadata, and each
-//! object that comes or goes. So a loop is found whatever it does, such as a repair that never succeeds.
+//! object that comes or goes. So a loop is found whatever it does, unless it pauses for longer than [`REST_NS`].
 //! Only the probes of disks, with their generations, and the custody of the bucket go on for ever.
 
 use std::collections::BTreeSet;

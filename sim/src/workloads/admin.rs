@@ -432,13 +432,13 @@ pub(super) async fn delete_before(
     client.history.deleting_records(at, before);
     let place = Place::new(topic.name.as_str(), partition);
     let asked = BTreeMap::from([(place, Some(Offset(before)))]);
-    let isr = client.history.lock().isr(at);
+    let electable = client.history.lock().electable(at);
     for (place, answer) in admin.delete_records(asked).await {
         match answer {
             Ok(low) => {
                 client.history.exercised("records-deleted");
                 let mut inner = client.history.lock();
-                inner.deletion_confirmed(at, before, &isr);
+                inner.deletion_confirmed(at, before, &electable);
                 inner.judge.check("X11", low.0 >= before, || {
                     let _about = about::partition((topic.name.as_str(), partition));
                     format!(

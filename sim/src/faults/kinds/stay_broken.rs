@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 use world::World;
-use world::seed::Draw;
+use world::seed::{ChaCha8Rng, Draw};
 
 use crate::cluster::LOG_DIRS;
 use crate::faults::Direction;
@@ -40,16 +40,23 @@ pub enum Broken {
     HungDirectory,
 }
 
+impl StayBroken {
+    pub(crate) fn any(rng: &mut ChaCha8Rng, has_second_dir: bool) -> StayBroken {
+        use Broken::{CutOff, Deaf, Down, Hung, HungDirectory, Mute};
+        let states = [Down, CutOff, Deaf, Mute, Hung, HungDirectory, HungDirectory];
+        let state = states[rng.index(if has_second_dir { 7 } else { 5 })];
+        StayBroken { state }
+    }
+}
+
 impl Kind for StayBroken {
     const NAME: &str = "stay-broken";
     const KEEPS_DATA: bool = true;
 
     fn draw(plan: &mut Planner<'_>) {
-        use Broken::{CutOff, Deaf, Down, Hung, HungDirectory, Mute};
-        let states = [Down, CutOff, Deaf, Mute, Hung, HungDirectory, HungDirectory];
-        let count = if plan.cluster.second_log_dir { 7 } else { 5 };
-        plan.add(Class::Links, 40, 1, |rng| StayBroken {
-            state: states[rng.index(count)],
+        let has_second_dir = plan.cluster.second_log_dir;
+        plan.add(Class::Links, 40, 1, |rng| {
+            StayBroken::any(rng, has_second_dir)
         });
     }
 
