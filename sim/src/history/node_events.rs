@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use broker::QuorumError;
 use env::Seen;
 use types::{BrokerId, NextOffset, TopicPartition};
 use world::{HarmLog, SeenAt};
@@ -74,16 +75,20 @@ impl History {
         }
     }
 
-    /// The node's process has ended with an error. Only its disk may be the reason.
+    /// The node's process has ended with an error. Only its disk may be the reason, or voters that have gone on without it.
     pub fn gave_up(&self, node: BrokerId, was_serving: bool, error: &str) {
         let _about = about::node(node);
         let mut inner = self.lock();
+        // It cannot tell the topics that were deleted meanwhile from those that such voters have forgotten.
+        let was_passed_over = error.ends_with(&QuorumError::Recovered.to_string())
+            && inner.catalog.image.position().1.0 >= raft::EPOCHS_SKIPPED_MIN;
         let disk = &inner.nodes.entry(node).or_default().disk;
         // A full disk, or an error in any file, can prevent a start. Only the metadata log may end a node.
         let id = if disk.was_full() { "V19" } else { "V1" };
         let is_explained = (disk.has_failed() && !was_serving)
             || inner.io_may_fail(node, METADATA)
-            || inner.has_damaged_log(node, METADATA);
+            || inner.has_damaged_log(node, METADATA)
+            || was_passed_over;
         inner.judge.check(id, is_explained, || {
             format!(
                 "node {} ended, and its disk had not failed: {error}",
