@@ -8,6 +8,7 @@ use metadata::{PartitionRegistration, TopicImage};
 use types::{BrokerId, TopicPartition};
 
 use crate::cluster::removes_voters;
+use crate::faults::Fault;
 use crate::faults::kinds::Broken;
 use crate::history::{Inner, partition_of};
 use crate::run::RECOVERY_MS;
@@ -37,6 +38,8 @@ impl Minority {
             && has_majority
             && !scenario.world.damage
             && !scenario.plans(|it| !it.keeps_data())
+            // It can take the bucket until an operator acts.
+            && !scenario.plans(|it| matches!(it, Fault::SecondCluster(_)))
     }
 
     /// The calls of a hung disk cannot be ended before this time.
