@@ -95,5 +95,15 @@ fn export_released(root: &Path) -> Result<PathBuf> {
         ensure!(text.contains(item), "{file} of {RELEASED} lacks `{item}`");
         fs::write(&path, text.replace(item, &format!("#[doc(hidden)] {item}")))?;
     }
+    // No guide offers the feature `mutants`. The tool passes over a name with an underscore.
+    let mut grep = as_from_a_shell("git");
+    grep.args(["grep", "-l", "mutants", RELEASED, "--", "*Cargo.toml"]);
+    for manifest in String::from_utf8(grep.current_dir(root).output()?.stdout)?.lines() {
+        let path = dir.join(&manifest[RELEASED.len() + 1..]);
+        fs::write(
+            &path,
+            fs::read_to_string(&path)?.replace("mutants", "_mutants"),
+        )?;
+    }
     Ok(dir)
 }

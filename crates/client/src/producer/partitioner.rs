@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use crc_fast::CrcAlgorithm;
@@ -40,6 +41,10 @@ pub enum Partitioner {
     /// See [`Partitioner::custom`].
     Custom(Arc<dyn Fn(&[u8], i32) -> i32 + Send + Sync>),
 }
+
+// The result of a custom function depends only on its arguments, so a panic leaves no broken state.
+impl UnwindSafe for Partitioner {}
+impl RefUnwindSafe for Partitioner {}
 
 impl Partitioner {
     /// `choose` gets the bytes of a key and the number of partitions. Topics that are joined need

@@ -30,9 +30,10 @@ mod fetcher;
 mod membership;
 mod session;
 
+use std::future::poll_fn;
 use std::time::Duration;
 
-use env::{Clock, Env, race};
+use env::{Clock, Env, Mutex, race};
 use futures_util::future::BoxFuture;
 use protocol::Str;
 
@@ -102,7 +103,8 @@ pub struct ShareConsumer<E: Env> {
     trouble: Option<Error>,
 }
 
-type Running<E, T> = BoxFuture<'static, (Box<Fetcher<E>>, Result<T>)>;
+/// The mutex only makes the consumer `Sync`.
+type Running<E, T> = Mutex<BoxFuture<'static, (Box<Fetcher<E>>, Result<T>)>>;
 
 impl<E: Env> ShareConsumer<E> {
     /// Joins the group in a background task.
@@ -148,18 +150,18 @@ impl<E: Env> ShareConsumer<E> {
         self.commit().await?;
         let assigned = self.membership.assignment()?;
         if let Some(mut fetcher) = self.fetcher.take_if(|_| !assigned.is_empty()) {
-            self.fetch = Some(Box::pin(async move {
+            self.fetch = Some(Mutex::new(Box::pin(async move {
                 let records = fetcher.poll(&assigned, records_max).await;
                 (fetcher, records)
-            }));
+            })));
         }
-        let Some(fetch) = &mut self.fetch else {
+        let Some(fetch) = &self.fetch else {
             let until = self.cluster.now().after(self.fetch_wait);
             let waited = self.cluster.env().clock().sleep_until(until);
             race(self.membership.changed(), waited).await;
             return Ok(Vec::new());
         };
-        let (fetcher, records) = fetch.await;
+        let (fetcher, records) = poll_fn(|cx| fetch.lock().as_mut().poll(cx)).await;
         self.trouble = fetcher.trouble.clone();
         (self.fetcher, self.fetch) = (Some(fetcher), None);
         records
@@ -187,16 +189,16 @@ impl<E: Env> ShareConsumer<E> {
     /// the records again. The consumer can still be used.
     pub async fn commit(&mut self) -> Result<()> {
         if let Some(mut fetcher) = self.fetcher.take() {
-            self.commit = Some(Box::pin(async move {
+            self.commit = Some(Mutex::new(Box::pin(async move {
                 let committed = fetcher.commit().await;
                 (fetcher, committed)
-            }));
+            })));
         }
         // A fetch starts after a commit, so there is nothing to send while one runs.
-        let Some(commit) = &mut self.commit else {
+        let Some(commit) = &self.commit else {
             return Ok(());
         };
-        let (fetcher, committed) = commit.await;
+        let (fetcher, committed) = poll_fn(|cx| commit.lock().as_mut().poll(cx)).await;
         (self.fetcher, self.commit) = (Some(fetcher), None);
         committed
     }
