@@ -297,7 +297,7 @@ pub(super) const VARIATIONS: &[Feature] = &[
     },
     Feature {
         name: "absences",
-        about: "nodes are away for about a session, and get a fault when they return; often one stays broken",
+        about: "nodes are away for about a session, and get a fault when they return",
         percent: [0, 30],
         suits: |it| !is_alone(it),
         add: chains::add_absences,
