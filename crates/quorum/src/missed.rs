@@ -80,21 +80,7 @@ impl<E: Env> Quorum<E> {
             .is_some_and(|at| self.now().mono < at.after_ms(YOUNG_MS));
         let is_unused =
             replica.log_end() == self.replay.published && image.topics().next().is_none();
-        let has_its_log = |last_epoch, end| {
-            let ours = replica
-                .epochs()
-                .end_offset_for(last_epoch, replica.log_end());
-            last_epoch < replica.epoch()
-                && ours.is_some_and(|it| it.epoch == last_epoch && end <= it.end)
-        };
         match asked.request {
-            // A voter that was removed in its absence. This log has the record that added it.
-            Request::Vote {
-                voter,
-                last_epoch,
-                log_end,
-                ..
-            } if voter == self.me && has_its_log(last_epoch, log_end) => false,
             // The disk has gone back to a time before the others joined.
             Request::Vote { voter, .. } | Request::BeginEpoch { voter, .. } if voter == self.me => {
                 has_our_id && !self.has_had_other_voters

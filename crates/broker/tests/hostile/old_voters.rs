@@ -3,7 +3,6 @@
 use broker::{BrokerConfig, QuorumError, Roles};
 use env::{Disk, Env};
 use futures_util::FutureExt;
-use protocol::RemoveRaftVoterRequest;
 
 use crate::nodes::{Nodes, founder, joiner, single};
 use crate::quorum::with_snapshots;
@@ -124,34 +123,6 @@ fn a_disk_from_before_the_cluster_grew_leads_no_second_quorum() {
             assert_eq!(error, QuorumError::LostDisk.to_string());
         }
     }
-}
-
-#[test]
-pub fn a_voter_that_was_removed_in_its_absence_does_not_stop_the_last_one() {
-    let mut cluster = Nodes::new(1, 3, |n| if n == 1 { single(1) } else { joiner(n, 1) });
-    cluster.pause(5_000);
-    let voters = cluster.voters(1);
-    // So node 3 remembers another leader than node 1, and finds none when it returns.
-    cluster.stop(1);
-    cluster.pause(5_000);
-    restart(&mut cluster, 1);
-    cluster.kill(3);
-    for voter_id in [3, 2] {
-        let remove = RemoveRaftVoterRequest {
-            cluster_id: None,
-            voter_id,
-            voter_directory_id: voters[&voter_id],
-        };
-        cluster.pause(5_000);
-        assert_eq!(cluster.ask(1, remove).error_code, 0);
-    }
-    cluster.pause(3_000);
-    cluster.stop(2);
-    cluster.stop(1);
-    restart(&mut cluster, 1);
-    cluster.start(3);
-    cluster.pause(10_000);
-    assert!(cluster.take(1).failed().now_or_never().is_none());
 }
 
 /// Voter 3 lacks the topic `orders`, broker 4 has it, and the other voters are destroyed.

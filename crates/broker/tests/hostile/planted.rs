@@ -15,7 +15,6 @@ use crate::{
 #[rustfmt::skip]
 const OWN: &[(&str, fn())] = &[
     ("quorum-old-voter-votes-uncompared", crate::old_voters::an_old_voter_elects_nobody_past_a_fuller_one),
-    ("quorum-removed-voter-stops-the-last", crate::old_voters::a_voter_that_was_removed_in_its_absence_does_not_stop_the_last_one),
     ("journal-uncertain-replica-stays-eligible", crate::journals::a_replica_with_an_uncertain_end_waits_for_the_others),
     ("quorum-damaged-founder-never-retries", founding::damage_allows_a_founding_only_before_the_first_one),
     ("quorum-only-voter-believes-old-leader", founding::the_last_voter_starts_although_a_node_names_an_old_leader),
